@@ -1,4 +1,5 @@
-// Test files share their loaded modules. So `afterAll` in a shared module would only run for the first file that imports it.
+// Clean-up hooks for shared test modules. Such a module is loaded once for many test files, so an `afterAll` in it would run only for the
+// first file that imports it.
 
 const cleanUps: Array<() => Promise<void>> = []
 
@@ -7,7 +8,7 @@ export function afterFile(cleanUp: () => Promise<void>): void {
   cleanUps.push(cleanUp)
 }
 
-/** Runs what {@link afterFile} has collected. */
+/** Runs and removes the functions that were registered with {@link afterFile}. */
 export async function cleanUpFile(): Promise<void> {
   await Promise.all(cleanUps.splice(0).map(cleanUp => cleanUp()))
 }

@@ -1,8 +1,9 @@
-// A fault matrix has more cases than `.ci/long` has time for. So that job draws some of them by a seed, and all other runs take them all.
+// Sampling of test cases. The fault matrices have more cases than the CI job `.ci/long` has time for. So that job tests a seeded random
+// sample, and all other runs test every case.
 
 import { createHash } from 'node:crypto'
 
-/** Whether this run draws cases. vitest.config.ts sets the variable for `.ci/long` without `--full`. */
+/** Whether this run tests only a sample of the cases. vitest.config.ts sets the variable when `.ci/long` runs without `--full`. */
 export const isDrawn = process.env['INSTAR_BUDGET'] === 'drawn'
 
 /**
@@ -11,23 +12,23 @@ export const isDrawn = process.env['INSTAR_BUDGET'] === 'drawn'
  */
 export const seed = process.env['INSTAR_SEED'] ?? new Date().toISOString().slice(0, 10)
 
-/** Returns a function for random numbers from 0 to 1. The numbers depend only on the seed and the name. */
+/** Creates a generator of random numbers from 0 to 1. The numbers depend only on the run's seed and on `name`. */
 export function randomOf(name: string): () => number {
   let count = 0
   return () => createHash('sha256').update(`${seed} ${name} ${++count}`).digest().readUInt32BE(0) / 2 ** 32
 }
 
-/** Returns the kind of a case in one dimension of its matrix, such as the victim of a kill. */
+/** A function that returns a test case's value in one dimension of its matrix, such as which process is killed. */
 type KindOf<T> = (each: T) => unknown
 
-/** Returns the cases of a matrix that this run tests: all of them, or those of {@link drawEachKind}. */
+/** Returns the cases of a matrix that this run tests: all of them, or in a sampled run those that {@link drawEachKind} selects. */
 export function draw<T>(name: string, cases: readonly T[], ...dimensions: KindOf<T>[]): readonly T[] {
   return isDrawn ? drawEachKind(name, cases, ...dimensions) : cases
 }
 
 /**
- * Draws cases until each kind of each dimension has one, or draws one case if there is no dimension. The cases keep their order.
- * The choice depends only on the seed and the arguments, so a single file draws the same cases as the whole job.
+ * Selects random cases until they cover every value of every dimension. Without dimensions, it selects one case. The cases keep their
+ * order. The choice depends only on the seed and the arguments, so a test file gets the same cases alone as in the whole CI job.
  */
 export function drawEachKind<T>(name: string, cases: readonly T[], ...dimensions: KindOf<T>[]): T[] {
   const random = randomOf(`draw ${name}`)

@@ -2,19 +2,19 @@ import { createHash } from 'node:crypto'
 import fc from 'fast-check'
 
 /**
- * How long all searches take together on two cores, with each budget. `normal` and `large` are estimates, and `drawn` is the time that
- * `.ci/long` grants. That job prints the time that they took; if it is too long, raise `large`.
+ * The total minutes that all property tests take on two cores, for each budget. `normal` and `large` are estimates, and `drawn` is the time
+ * that `.ci/long` allows. That job prints the actual time; if it is too long, raise `large`.
  */
 export const searchMinutes = { normal: 5, drawn: 20, large: 130 }
 type Budget = keyof typeof searchMinutes
 
-// vitest.config.ts sets this variable by its mode.
+// vitest.config.ts sets this variable according to its mode.
 const current = (process.env['INSTAR_BUDGET'] ?? 'normal') as Budget
 const isLarge = current !== 'normal'
 
 /**
- * Returns how many cases a search tries. Every search gets the same share of the cases that the large budget adds, so that all fit into
- * the minutes of the budget. No clock ends a search, because a seed must repeat the same cases on any machine.
+ * Returns how many cases a property test tries. Every test gets the same share of the cases that the large budget adds, so that all tests
+ * fit into the budget's minutes. There is no time limit on the search, because a seed must reproduce the same cases on any machine.
  */
 export function propertyRuns(normal: number, large = 20 * normal, within = current): number {
   const share = (searchMinutes[within] - searchMinutes.normal) / (searchMinutes.large - searchMinutes.normal)
@@ -25,8 +25,8 @@ export function propertyRuns(normal: number, large = 20 * normal, within = curre
 export const propertyTimeout = (normalMs: number): number => budget(normalMs, 20 * normalMs)
 
 /**
- * Returns how far a search goes, such as its number of peers. `.ci/long` always takes `large`, so use {@link propertyRuns} for a number of
- * cases. The large budget must not change what the test asserts.
+ * Selects a size for a property test by the budget, such as its number of peers. `.ci/long` always takes `large`, so use
+ * {@link propertyRuns} for a number of cases. The large budget must not change what the test asserts.
  */
 export function budget<T>(normal: T, large: T): T {
   return isLarge ? large : normal

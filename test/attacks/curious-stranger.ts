@@ -1,4 +1,5 @@
-// A stranger that has the public ticket, asks by every protocol, and tries to make the members connect to it.
+// An attacker that is not a member, and has only the public ticket. It requests data over every protocol, and tries to make the members
+// connect to it.
 
 import { parseTicket } from '@instar/core'
 import { greet, Libp2pTransport, rpcProtocol } from '@instar/rpc'
@@ -17,7 +18,7 @@ import { contentAt } from '../../packages/network/test/peers.js'
 
 const rollCallProtocol = '/instar/roll-call/1'
 
-/** Connects to the ticket's first address, and stays connected until the test ends. */
+/** Starts the attacker. It connects to the ticket's first address, and stays connected until the test ends. */
 export async function interrogate(ticket: string) {
   const { network, addresses } = parseTicket(ticket)
   const identity = await generateKeyPair('Ed25519')
@@ -60,7 +61,7 @@ export async function interrogate(ticket: string) {
   await node.handle(syncProtocol, async stream => {
     const frames = new Frames(stream, 10_000, signal)
     record(await frames.receive())
-    // The claim of a newer document makes the peer send a request, which could carry its certificate.
+    // Claim to have a newer root document. The peer then sends a request for it, which could leak the peer's certificate.
     await frames.send({ ...hello(), heads: { ...heads, root: { version: 9, hash: 'ab'.repeat(32) } } })
     record(await frames.receive())
     await frames.send({ type: 'documents', documents: [] })
@@ -68,7 +69,7 @@ export async function interrogate(ticket: string) {
   })
   await node.start()
   for (const topic of topics) node.services.pubsub.subscribe(topic)
-  // The peer drops the connection if this process is too busy to answer a ping.
+  // Dial for each stream, because the peer drops the connection if this process is too busy to respond to a ping.
   const open = (protocol: string) => node.dialProtocol(multiaddr(addresses[0]), protocol)
 
   async function sync(...requests: SyncMessage[]): Promise<void> {
@@ -96,7 +97,7 @@ export async function interrogate(ticket: string) {
 
   await ask()
   return {
-    /** Asks once more, and returns all that the stranger has received since it connected. */
+    /** Sends all requests once more, and returns all data that the stranger has received since it connected. */
     async learnt(): Promise<string> {
       await ask()
       return Buffer.concat(received).toString('latin1')

@@ -1,4 +1,4 @@
-// The set-up and the steps that the tests of large bundles share.
+// Shared set-up and helpers for the tests of large bundles.
 
 import { randomBytes } from 'node:crypto'
 import { mkdir, readdir, symlink, writeFile } from 'node:fs/promises'

@@ -1,4 +1,4 @@
-// The set-up and the steps that the tests of the HTTP port share.
+// Shared set-up and helpers for the tests of the HTTP port.
 
 import type { LocalPeer } from '@instar/local-network'
 import { fixtureModule } from '../fixtures/modules.js'

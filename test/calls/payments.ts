@@ -1,4 +1,4 @@
-// The set-up and the steps that the tests of payments between branches share.
+// Shared set-up and helpers for the tests of payments between bank branches.
 
 import type { LocalNetwork, LocalPeer } from '@instar/local-network'
 import { beforeEach, expect } from 'vitest'
@@ -8,14 +8,14 @@ import { createNetwork, network } from '../fixtures/network.js'
 
 let client: Awaited<ReturnType<LocalNetwork['client']>>
 
-/** Gives each test a network of branches, without peers. */
+/** Gives each test a new network whose class is a bank branch. The test starts the peers itself. */
 export function useBranches(): void {
   beforeEach(async () => {
     await createNetwork({ classes: [fixtureModule('branch')] })
   })
 }
 
-/** Creates the client for `at`. Call this after the peers have started. */
+/** Creates the client that {@link at} uses. Call this after the peers have started. */
 export async function connect(): Promise<void> {
   client = await network.client()
 }
@@ -30,7 +30,7 @@ export async function start(name: string, faults?: string): Promise<LocalPeer> {
   return peer
 }
 
-/** Asserts that a queued call runs once, although the peers start with these faults. */
+/** Asserts that each queued call runs exactly once, even with these faults injected at the sender and at the receiver. */
 export async function expectRunsOnce(atSender?: string, atReceiver?: string): Promise<void> {
   const sender = await start('sender', atSender)
   const receiver = await start('receiver', atReceiver)

@@ -30,7 +30,10 @@ export async function openDashboard({ dataDirectory }: LocalPeer) {
   return { page, errors, command }
 }
 
-/** Checks the current view with axe: dark on a phone, and light on a desktop. The view must also fit the width of both. */
+/**
+ * Checks the accessibility of the current page with axe, in dark mode at phone width and in light mode at desktop width. The page must not
+ * scroll horizontally at either width.
+ */
 export async function expectAccessible(page: Page): Promise<void> {
   if (await page.evaluate('!window.axe')) await page.evaluate(axe.source)
   for (const [colorScheme, width] of [

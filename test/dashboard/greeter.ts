@@ -7,7 +7,7 @@ import { defineClass, defineContract, query } from '@instar/simulator-runtime'
 import * as z from 'zod'
 export const contract = defineContract('Greeter', { greet: query(z.tuple([]), z.string()) })
 export default defineClass(contract, class { async greet() { ${body} } })`
-/** The releases of a service that greets. */
+/** The source files of four releases of a greeting service, by file name. */
 export const files = {
   'first.ts': greeter(`return 'hello'`),
   'good.ts': greeter(`console.log('<b>greeted</b>'); return 'hi'`),

@@ -7,7 +7,7 @@ import { expect, onTestFinished } from 'vitest'
 
 const demoPath = join(import.meta.dirname, '../../packages/examples/dist/demo/main.js')
 
-/** Starts the demo, with a folder for all its files. Both end with the running test. */
+/** Starts the demo, with a temporary folder for all its files. When the test ends, the demo is stopped and the folder is removed. */
 export async function startDemo(...args: readonly string[]) {
   const folder = await mkdtemp(join(tmpdir(), 'instar-test-'))
   const demo = spawn(process.execPath, [demoPath, ...args], {

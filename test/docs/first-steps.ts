@@ -32,7 +32,7 @@ export async function openTerminal(): Promise<{ terminal: Terminal; folder: stri
       .filter(each => !each.includes('node_modules'))
       .join(delimiter),
     CLONE: clone,
-    // The terminal kills `instar dev`, which then cannot delete its folder.
+    // `instar dev` is killed when the terminal closes, and cannot delete its temporary folder. So keep that folder inside the test's folder.
     TMPDIR: folder,
     'npm_config_@instar:registry': address,
     npm_config_prefer_offline: 'true',

@@ -8,16 +8,19 @@ import { descendantsOf } from '@instar/sandbox'
 import { expect, onTestFinished } from 'vitest'
 import { plansOf, type subjects, type Driven } from './subjects.js'
 
-/** The answers of both versions while the count is 7. */
+/** The expected `[count, version]` result of each version when the count is 7. Version 2 counts in hundredths. */
 export const seven = { 1: [7, 1], 2: [700, 2] } as Record<number, unknown>
 
-/** Switches to each plan in turn, and asserts that each switch succeeds. */
+/** Switches the driver to each plan in order, and asserts that each switch succeeds. */
 export async function reach({ driver }: Driven, ...steps: HostPlan[]): Promise<void> {
   for (const plan of steps)
     expect(await driver.switchTo(plan)).toMatchObject({ meta: { current: plan.object.version }, ok: true })
 }
 
-/** Returns the plans of a subject, and functions that start its driver: `start` without a version, and `atSeven` with the count 7. */
+/**
+ * Returns the host plans for a driver under test, and two functions that create the driver. After `start`, it runs no version yet. After
+ * `atSeven`, it runs the counter with the count 7.
+ */
 export function setUp(subject: (typeof subjects)[number]) {
   const plans = plansOf(subject)
 

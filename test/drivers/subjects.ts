@@ -11,11 +11,11 @@ import { Launcher } from '@instar/sandbox'
 import { decodeValue, encodeValue } from '@instar/simulator-runtime/codec'
 import { pino } from 'pino'
 
-/** A driver on the data directory of a peer. */
+/** A driver that works on a peer's data directory, with the means to call and observe its service. */
 export interface Driven {
   readonly driver: Driver
   readonly exits: readonly ServiceExit[]
-  /** Adds to the stored count. Returns the new count, and the version that has answered. */
+  /** Adds to the stored count. Returns the new count, and the version that served the call. */
   readonly add: (amount: number) => Promise<[count: number, version: number]>
 }
 
@@ -23,7 +23,7 @@ export interface Subject {
   readonly name: string
   /** Returns the code of a version. With `isBroken`, its conversion changes the data and then fails. */
   codeOf(version: number, isBroken?: boolean): Pick<ObjectPlan, 'bundle' | 'entry' | 'program'>
-  /** The method of a probe that passes. */
+  /** The name of a health probe that succeeds for this service. */
   readonly probe: string
   start(folder: string): Driven
 }
@@ -79,7 +79,10 @@ const asClass: Subject = {
   }
 }
 
-/** Keeps the count in `{data}` and in a volume, and answers only if both agree. */
+/**
+ * The source of the counter program. It stores the count both in `{data}` and in a volume, and returns an error text instead of the count
+ * if they differ.
+ */
 const counterServer = `const [, data, copy, version] = process.argv, files = [data + '/n', copy + '/n']
 http.createServer((request, response) => {
   const [n, same] = files.map(file => (fs.existsSync(file) ? +fs.readFileSync(file, 'utf8') : 0)), amount = +request.url.slice(1)
@@ -139,7 +142,7 @@ export const subjects = [asClass, asProgram]
 
 let plans = 0
 
-/** Returns the plans that the core would order: to run version 1, to try version 2, to commit it, and to roll it back. */
+/** Returns the host plans that the core would issue: to run version 1, to put version 2 on trial, to commit it, and to roll it back. */
 export function plansOf(subject: Subject) {
   const chainId = (version: number): string => `${version}`.repeat(16)
   const planOf = (version: number, change: Partial<HostPlan> = {}, isBroken = false): HostPlan => ({

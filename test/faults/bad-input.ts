@@ -1,4 +1,4 @@
-// The set-up and the steps that the tests of faulty methods share.
+// Shared set-up and helpers for the tests of faulty methods.
 
 import type { Client } from '@instar/client'
 import { CallError, type CallErrorCode } from '@instar/core'

@@ -1,4 +1,4 @@
-// The set-up and the steps that the tests of clock jumps share.
+// Shared set-up and helpers for the tests of clock jumps.
 
 import { cp, rm } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -49,7 +49,10 @@ export async function publishAndApprove(proposal: string): Promise<void> {
   await peer.control.approve(2)
 }
 
-/** Repeats an upgrade with a clock jump in each of these phases. Asserts that it needs no help, and loses no call. */
+/**
+ * Runs the upgrade once for each phase and direction, and makes the clock jump by a day in that phase. Asserts that the peer needs no
+ * operator action, and loses no call.
+ */
 export async function jumpDuring(
   module: string,
   moments: readonly string[],

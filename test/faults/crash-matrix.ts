@@ -117,7 +117,10 @@ export function describeWalk(
   })
 }
 
-/** Declares tests that kill only the newest host of one peer, in each of these phases. kills.ts kills all hosts, and the peer. */
+/**
+ * Declares tests that kill only the newest host process of one peer, in each of these phases. The tests in kills.ts kill all its hosts, or
+ * the peer itself.
+ */
 export function describeCrashes(stages: readonly string[]): void {
   describe('a peer whose host is killed', () => {
     let network: LocalNetwork

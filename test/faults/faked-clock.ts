@@ -11,7 +11,10 @@ export interface FakedClock {
   setDays(days: number): Promise<void>
 }
 
-/** @param file libfaketime reads the offset of the clock from this file whenever a process asks for the time */
+/**
+ * Creates a fake clock with libfaketime. At first, it shows the real time.
+ * @param file libfaketime reads the clock's offset from this file whenever a process reads the time
+ */
 export async function createFakedClock(file: string): Promise<FakedClock> {
   async function setDays(days: number): Promise<void> {
     // Replace the file atomically, because libfaketime reads it constantly.
@@ -32,7 +35,7 @@ export async function createFakedClock(file: string): Promise<FakedClock> {
 }
 
 async function libfaketime(): Promise<string> {
-  // The command fails if an earlier process with its id has left these files (findings/faketime-refuses-a-reused-process-id.sh).
+  // `faketime` fails if an earlier process with the same pid has left these files (findings/faketime-refuses-a-reused-process-id.sh).
   const cleanUp = 'rm -f /dev/shm/sem.faketime_sem_$$ /dev/shm/faketime_shm_$$'
   const { stdout } = await run('sh', ['-c', `${cleanUp}; exec faketime -m -f +0d printenv LD_PRELOAD`])
   return stdout.trim()

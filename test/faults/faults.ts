@@ -1,4 +1,4 @@
-// The set-up and the steps that the tests of single faults share.
+// Shared set-up and helpers for the tests that inject a single fault.
 
 import type { LocalNetwork, LocalPeer, PublishInit, StartOptions } from '@instar/local-network'
 import { modules } from '../fixtures/faulty/modules.js'

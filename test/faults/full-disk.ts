@@ -22,7 +22,7 @@ const saysSo: Goal = ({ problems, versions }) =>
 const hasRolledBack: Goal = status => phaseOf(status) === 'rolledBack' && isServing(status)
 const afterSwitch = new Set(['trial', 'rollingBack', 'rolledBack'])
 
-/** Declares a test for each drawn phase of the upgrade to a module. With `back`, the peer also rolls back. */
+/** Declares tests that fill the disk during the upgrade to `module`, one for each sampled phase. With `back`, the peer also rolls back. */
 export function describeFullDisk(module: string, all: readonly string[], back = false): void {
   const moments = draw(`full disk, ${module}, ${back}`, all)
   describe(`the disk is full on the way to ${module}, and back: ${back}`, needs('root'), () => {
@@ -73,7 +73,7 @@ export function describeFullDisk(module: string, all: readonly string[], back = 
         await callers.check(peer, where)
         await peer.until('reports no problem', ({ problems }) => problems.length === 0)
         expect(peer.pid, `${where}: the same process`).toBe(pid)
-        // A write that the full disk has cut short may cause harm only when its file is read again.
+        // Restart the peer, because a write that the full disk truncated may cause harm only when the file is read again.
         await peer.stop()
         await peer.start()
         await peer.until('serves after a restart', status => hasUpgraded(status) && status.problems.length === 0)

@@ -1,4 +1,4 @@
-// The set-up and the steps that the tests of faulty hosts share.
+// Shared set-up and helpers for the tests of faulty host processes.
 
 import { defined } from '@instar/core'
 import type { LocalPeer } from '@instar/local-network'
@@ -11,7 +11,7 @@ import { createStage, type Setting, type Stage } from './stage.js'
 
 const timing = {
   retryMinMs: 200,
-  // If a host runs this long without a crash, the peer forgets the earlier crashes.
+  // If a host runs this long without a crash, the peer resets its crash count.
   retryMaxMs: 30_000,
   upgradeAttemptsMax: 1,
   drainMs: 2000,

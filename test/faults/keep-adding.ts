@@ -2,7 +2,7 @@ import { expect } from 'vitest'
 import type { LocalPeer } from '@instar/local-network'
 import type { CallInit, Callers } from '../fixtures/ledger/callers.js'
 
-/** Callers of version 1 for which any error fails the test. Faults of an uncommitted version 2 must not affect them (P2). */
+/** Background callers of version 1. Any error that they see fails the test, because faults of an uncommitted version 2 must not affect them (P2). */
 export interface Steady {
   /** Stops the callers. Asserts that no caller has seen an error, and that all acknowledged data still exist. @throws AssertionError */
   check(where: string): Promise<void>

@@ -26,7 +26,7 @@ interface Kill {
   readonly victim: Victim
 }
 
-/** Lists the kills of each victim, before and after each of these steps. */
+/** Lists a kill of each target (the peer, its hosts, or both) before and after each of these steps. */
 export function killsAt(moments: readonly string[]): Kill[] {
   return moments.flatMap(moment =>
     sides
@@ -35,7 +35,7 @@ export function killsAt(moments: readonly string[]): Kill[] {
   )
 }
 
-/** Returns the kills that this run tests. They have each victim and each side. */
+/** Returns the kills that this run tests. A sample covers every target of a kill, and both `before` and `after`. */
 export function drawKills(name: string, kills: readonly Kill[]): readonly Kill[] {
   return draw(
     `kills in ${name}`,

@@ -64,7 +64,8 @@ export async function mountLoopDisk(
           await new Promise(resolve => setTimeout(resolve, umountPauseMs))
         }
       }
-      // A mount namespace of another test may still hold the dead file system, and mounting the same file would return that one.
+      // Mount a copy of the image file. Another test's mount namespace may still hold the shut-down file system, and mounting the same file
+      // would reuse it.
       await copyFile(image, `${image}.copy`)
       await rename(`${image}.copy`, image)
       await mount()

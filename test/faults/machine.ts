@@ -1,5 +1,6 @@
-// The machine is not as the peer left it. Each cell of the table takes one thing away at one moment, and then brings it back. In between,
-// the peer must name the thing and the remedy, and must serve no wrong data. Afterwards it must go on, and must not have blamed the release.
+// These tests change a peer's machine behind its back, for example by unmounting its data disk. Each case removes one resource at one
+// moment, and later restores it. In between, the peer must report the problem and its remedy, and must serve no wrong data. Afterwards it
+// must continue, without marking the release as failed.
 
 import { execFileSync } from 'node:child_process'
 import { once } from 'node:events'
@@ -16,15 +17,15 @@ type Moment = 'a start' | 'a release' | 'a switch' | 'a restart on trial'
 
 interface Fault {
   readonly name: string
-  /** The moments, each with the job that tests it. */
+  /** The moments at which the fault is injected, each with the test suite that covers it. */
   readonly at: Partial<Record<Moment, 'slow' | 'long'>>
   readonly setting?: Setting
-  /** Takes the thing away, and returns the function that brings it back. */
+  /** Injects the fault, and returns a function that repairs it. */
   readonly strike: (machine: Machine) => Promise<() => Promise<unknown>>
   readonly says: RegExp
-  /** What stops meanwhile. */
+  /** What stops working while the fault lasts. */
   readonly stops: 'the peer' | 'the service' | 'the upgrade'
-  /** The total in the end. It is 1 in a backup, and 2 otherwise. */
+  /** The counter's expected value at the end: 1 if the test restores a backup, and 2 by default. */
   readonly total?: 1
 }
 
@@ -139,7 +140,7 @@ const faults: readonly Fault[] = [
   }
 ]
 
-/** Defines the tests of the cells that belong to one job. */
+/** Declares a test for each fault and moment that belong to this test suite. */
 export function testCells(job: 'slow' | 'long'): void {
   for (const fault of faults) {
     const moments = Object.entries(fault.at).filter(([, each]) => each === job)
@@ -171,7 +172,8 @@ async function runCell({ setting = {}, strike, says, stops, total }: Fault, mome
     if (stops === 'the service')
       await peer.until('does not serve', ({ host }) => (host.pid ?? host.isIdle) === undefined)
     else if (!restarts) {
-      // The peer trusts its last look at the machine for some seconds, and this program's switch needs no file of Instar.
+      // The upgrade may continue here. The peer caches its last check of the machine for some seconds, and this program's switch needs no
+      // file of Instar's installation.
       const mayGoOn = setting.ownInstar === true && moment === 'a switch'
       await machine.untilRelease(
         each => /Instar was|bundle/.test(each.reason ?? '') || (mayGoOn && each.phase === 'trial')
@@ -186,7 +188,7 @@ async function runCell({ setting = {}, strike, says, stops, total }: Fault, mome
   await machine.expectServing(moment === 'a start' ? 1 : 2, total ?? 2)
 }
 
-/** A counter that starts only if it reaches its server. */
+/** Returns the source of a counter program that starts only if it can connect to a stand-in database server. */
 const program = (version: number, serverPort: number): string => `
 import { appendFileSync, existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { createServer } from 'node:http'
@@ -207,10 +209,10 @@ else connect(${serverPort}, '127.0.0.1', serve).on('error', () => {
   process.exit(1)
 })`
 
-/** One peer with a program, and all that they need. */
+/** A test fixture with one peer that runs the counter program, the author's files, and the server that the program needs. */
 export class Machine {
   readonly peer: LocalPeer
-  /** The setting for the next start. */
+  /** The sandbox setting that the peer gets at its next start. */
   sandbox: string
 
   private constructor(
@@ -263,7 +265,7 @@ export class Machine {
     await this.untilRelease(isReached)
   }
 
-  /** Waits for a state of version 2, and fails if the peer gives that version up. */
+  /** Waits until the status of version 2 meets the condition. Fails if version 2 fails or is rolled back. */
   async untilRelease(isReached: VersionCondition): Promise<void> {
     await this.peer.until('goes on with version 2', ({ versions }) => {
       const found = versions.find(each => each.version === 2)
@@ -293,7 +295,10 @@ export class Machine {
     return () => rename(away, path)
   }
 
-  /** The server comes back only when the versions of the failed starts match `tries`. */
+  /**
+   * Stops the server that the program needs, and returns a function that restarts it. Each failed start of the program appends its version
+   * to a file, and the restart waits until that file matches `tries`.
+   */
   async stopServer(tries: RegExp): Promise<() => Promise<unknown>> {
     const port = portOf(this.server)
     await close(this.server)
@@ -308,13 +313,13 @@ type VersionCondition = (version: PeerStatus['versions'][number]) => boolean
 
 const clone = join(instarPath, '../../../..')
 
-/** Copies Instar's own packages to a folder inside the clone, where they find their dependencies. */
+/** Copies Instar's own packages to a folder inside the repository, where they can still resolve their dependencies. Returns that folder. */
 async function install(): Promise<string> {
   const parent = await mkdtemp(join(clone, 'node_modules/.installation-'))
   onTestFinished(() => rm(parent, { recursive: true }))
   const folder = join(parent, 'instar')
   await mkdir(folder)
-  // This empty package keeps a moved copy from finding the packages of the clone.
+  // After the test moves the copy, this empty package stops Node from resolving `@instar/core` in the repository instead.
   await mkdir(join(parent, 'node_modules/@instar/core'), { recursive: true })
   await writeFile(join(parent, 'node_modules/@instar/core/package.json'), '{ "exports": {} }')
   execFileSync('cp', ['-a', '--parents', 'packages', 'node_modules/@instar', folder], { cwd: clone })

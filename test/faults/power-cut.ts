@@ -30,10 +30,10 @@ export const randomMoments = Array.from(
 const laterMsMax = 30
 const momentMsMax = 6000
 
-/** Tells a random time, an exact step, a delay and a plain phase apart. */
+/** Classifies a moment as a random time, an exact step, a phase with a delay, or a plain phase. */
 const kindOf = (moment: string) => /^moment|:|\+/.exec(moment)?.[0]
 
-/** Declares a test for each drawn moment of the upgrade to a module. With `back`, the peer also rolls back. */
+/** Declares tests that cut the power during the upgrade to `module`, one for each sampled moment. With `back`, the peer also rolls back. */
 export function describePowerCuts(
   durability: 'disk' | 'os',
   module: string,
@@ -66,7 +66,7 @@ export function describePowerCuts(
       try {
         copyExactly(template, peer.dataDirectory)
         await disk.sync()
-        // Nothing reaches the disk between a kill of all processes and the cut.
+        // To cut the power at an exact step, kill all processes at that step. They then write nothing more before the cut.
         const step = moment.includes(':') ? planFault(peer, `kill-all:${moment}`) : undefined
         await peer.start(step?.options)
         await peer.until('serves', isServing)
@@ -81,7 +81,7 @@ export function describePowerCuts(
           const { versions, problems } = await peer.status()
           throw new Error(`${moment} never came: ${inspect([await published, versions, problems])}`, { cause })
         })
-        // Ignore all answers from now on, because the kernel can still report writes as successful after the simulated power cut.
+        // Ignore all responses from now on, because the kernel can still report writes as successful after the simulated power cut.
         callers.listens = false
         await cut()
         if (peer.pid !== undefined) killNow(await hostsOf(peer.pid))
@@ -97,7 +97,7 @@ export function describePowerCuts(
           again.problems.filter(each => !/version 2/i.test(each)),
           where
         ).toEqual([])
-        // The rollback may begin at any moment now.
+        // The rollback may begin at any moment now, so the callers must no longer expect the trial's writes to survive.
         if (back) callers.forgetTrial()
         const lost = await callers.checkLosses(peer, where)
         if (durability === 'disk') expect(lost, where).toBe(0)

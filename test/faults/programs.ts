@@ -1,4 +1,4 @@
-// The set-up and the steps that the tests of faulty programs share.
+// Shared set-up and helpers for the tests of faulty programs.
 
 import type { LocalPeer, StartOptions } from '@instar/local-network'
 import { afterAll, afterEach, beforeAll, expect } from 'vitest'

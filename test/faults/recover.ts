@@ -36,7 +36,7 @@ export async function recover(peer: LocalPeer, goal: Goal, where: string): Promi
       return goal(status) || givenUp.has(phaseOf(status) ?? '') || status.problems.some(asksForAStart)
     }
     const status = await peer.until('continues', isDecided, patienceMs).catch(async (thrown: unknown) => {
-      // The peer may have exited during the request, and the test learns of an exit with a short delay.
+      // The peer may have exited during the request, and the test detects an exit only after a short delay.
       if (peer.running) await Promise.race([peer.ended(), new Promise(resolve => setTimeout(resolve, 5000).unref())])
       if (peer.running) throw new Error(`${where}: it is stuck`, { cause: thrown })
       return last
@@ -64,7 +64,10 @@ export async function retryIfFailed(peer: LocalPeer): Promise<void> {
     await peer.control.resume(2)
 }
 
-/** Approves version 2 after a fault. The peer refuses that if an earlier approval has already taken it past the trial. */
+/**
+ * Approves version 2 again after a fault. Ignores the `BadInput` error that the peer returns if an earlier approval has already taken it
+ * past the trial.
+ */
 export async function approveAgain(peer: LocalPeer): Promise<void> {
   await retryIfFailed(peer)
   await peer.control.approve(2).catch((thrown: unknown) => {

@@ -1,5 +1,5 @@
-// The matrices of faults run on three services: the ledger as a class, as a program with a migration and a folder volume, and as a program
-// whose releases overlap. This file holds all that differs between them.
+// The fault tests run on three variants of the ledger service: a class, a program with a migration and a folder volume, and a program whose
+// releases overlap. This file contains everything that differs between the variants.
 
 import { execFileSync } from 'node:child_process'
 import { readdir, readFile } from 'node:fs/promises'
@@ -14,11 +14,11 @@ import { fixtureModule } from '../fixtures/modules.js'
 export interface Service {
   /** The module of version 1. */
   readonly first: string
-  /** The options of the peer's first start. */
+  /** The command-line options for the peer's first start. */
   readonly words: readonly string[]
   /** Whether the peer copies and moves the service's files. */
   readonly hasFiles: boolean
-  /** Leaves two earlier snapshots, so that the next one is the third of a chain. */
+  /** Creates two earlier snapshots, so that the upgrade's snapshot is the third in a chain. */
   readonly addSnapshots?: ((peer: LocalPeer) => void) | undefined
   createCallers(): Callers
   /** Makes the peer roll back from its trial. */
@@ -71,7 +71,7 @@ function inEachFolder({ dataDirectory: cwd }: LocalPeer, script: string): string
 
 const patienceMs = 60_000
 
-/** Reaches the program as its users do. */
+/** Accesses the ledger program over HTTP, as its users do. */
 const overHttp: Ledger = {
   pauseMs: 25,
   async add(peer, entry, { timeoutMs }) {
@@ -92,7 +92,7 @@ const overHttp: Ledger = {
   }
 }
 
-/** No rollback covers the lines, so none may lose one. */
+/** Accesses the ledger whose releases overlap. A rollback does not restore its lines from a snapshot, so it must keep every acknowledged line. */
 const withSharedLines: Ledger = {
   ...overHttp,
   add: async (...call) => ({ line: (await overHttp.add(...call)).line }),
@@ -103,7 +103,7 @@ const withSharedLines: Ledger = {
       return commands.length === 1 && commands[0]?.split('\0')[2] === String(running.version)
     }
     await expect.poll(isOnlyRecorded, { timeout: patienceMs, message: `${where}: processes` }).toBe(true)
-    // If the fault strikes the start of version 1, a rollback rightly stops version 2 first.
+    // Allow one warning about a missing overlap. If the fault hits the start of version 1 in a rollback, the peer is right to stop version 2 first.
     const { warnings = [] } = await peer.status()
     const others = warnings.filter(each => !each.includes('version 1 could not start while version 2 was running'))
     expect(others.join(), where).not.toContain('did not overlap')
@@ -111,7 +111,7 @@ const withSharedLines: Ledger = {
   }
 }
 
-/** Asks until the program answers, because it may be starting. */
+/** Fetches the ledger's lines. Retries until the program responds, because it may still be starting. */
 async function readLines(peer: LocalPeer): Promise<number[]> {
   let last = ''
   for (const signal = AbortSignal.timeout(patienceMs); !signal.aborted;) {

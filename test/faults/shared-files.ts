@@ -1,5 +1,5 @@
-// Cuts the power of a store whose releases share files. The releases are large enough for a sync of the whole file system, and for the sync
-// that begins before a download ends.
+// This test cuts the power of a bundle store whose releases share files. The releases are large enough to trigger two code paths: the sync
+// of the whole file system, and the early sync during a download.
 
 import { randomBytes } from 'node:crypto'
 import { mkdtemp, rm } from 'node:fs/promises'
@@ -22,7 +22,7 @@ function releaseOf(contents: readonly Buffer[]): [Uint8Array, Map<string, Buffer
   return [encodeManifest({ format: 2, files }), named]
 }
 
-/** Declares the test. */
+/** Declares the power-cut test for releases that share files. */
 export function describeSharedFiles(): void {
   describe('releases that share files', needs('root', 'e2fsprogs', 'loop devices'), () => {
     it('are whole after a power cut during a download, at its end, and after the removal of the older one', async () => {

@@ -1,4 +1,4 @@
-// The set-up and the steps that the tests of halted and superseded versions share.
+// Shared set-up and helpers for the tests of halted and superseded versions.
 
 import { cp, rm } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -45,7 +45,7 @@ export async function instar(words: readonly string[]): Promise<void> {
   expect(code, `${words.join(' ')}: ${err}${out}`).toBe(0)
 }
 
-/** The callers that `startCalling` has started last. */
+/** The background callers from the most recent call of `startCalling`. */
 export let load: Steady
 
 export function startCalling(at: LocalPeer, callers: Callers): void {
@@ -76,7 +76,7 @@ export function useRepairedLedger(): void {
     version2 = await network.buildUpgrade(peer, {
       modules: [fixtureModule('ledger/v2-back')],
       back: 'transform',
-      // Without a probation, the peer would never stand in that phase.
+      // With a probation time of zero, the peer would skip the phase `probation`, and no test could halt it there.
       probation: '500ms',
       // The trial is long enough for one test to trigger a rollback, and short enough for another test to wait for the commit.
       stable: '8s',
@@ -119,7 +119,7 @@ export async function holdIn(phase: Phase): Promise<Callers> {
   return callers
 }
 
-/** Halts version 2 in this phase, and asserts that it stands where it should and continues after a resume. */
+/** Halts version 2 in this phase. Asserts that the version ends up in the expected phase, and that the upgrade continues after a resume. */
 export async function haltIn(phase: Phase): Promise<void> {
   const callers = await holdIn(phase)
   await order('halt')
@@ -132,7 +132,7 @@ export async function haltIn(phase: Phase): Promise<void> {
   await load.check(phase)
   startCalling(peer, callers)
   await order('resume')
-  // The operator's rollback also holds the version, and a signed resume does not end that.
+  // A rollback by the operator also puts a local hold on the version. The signed resume order does not lift that hold, so resume locally too.
   if (phase === 'rollingBack') await peer.control.resume(2)
   await peer.until('goes to version 2', hasUpgraded, patienceMs)
   await load.check(phase)

@@ -57,7 +57,7 @@ async function follow(pids: readonly number[], args: readonly string[], onLine: 
       }, patienceMs)
       await ended
       clearTimeout(timer)
-      // strace does not always pass on the signals of a traced process. Node needs SIGCHLD to learn that a child has ended.
+      // Send SIGCHLD again, because strace sometimes drops the signals of a traced process. Node needs that signal to detect that a child has exited.
       signalAll(pids, 'SIGCHLD')
     },
     /** Whether strace hung and had to be killed. A hung strace may have blocked a traced process, so the test must be repeated. */

@@ -41,20 +41,26 @@ const errorsOf: Readonly<Record<string, readonly string[]>> = {
   clone3: ['EAGAIN'],
   execve: ['EIO']
 }
-/** Further system calls with which the peer looks at a program's files, and copies them. */
+/** The same table for programs. It adds the system calls with which the peer inspects and copies a program's files. */
 const errorsOfFiles = { ...errorsOf, access: ['EIO'], statx: ['EIO'], copy_file_range: ['EIO', 'ENOSPC'] }
 const ofProcesses = new Set(['socketpair', 'pipe2', 'eventfd2', 'epoll_create1', 'clone', 'clone3', 'execve'])
 const nthMax = 4
-/** The peer reaches a program's files through descriptors, and names their folders at random. Their calls are known only by their number. */
+/**
+ * Matches paths that differ in each run: the peer accesses a program's files through file descriptors, and gives their folders random
+ * names. System calls on such paths can be selected only by their ordinal number.
+ */
 const hasNoFixedPath = /^\/proc\/self\/fd\/|\/files\/\w+\./
 const nthOfFilesMax = 12
 
 /**
  * The number of system calls to fail in each part of the upgrade. The seed selects them. `INSTAR_FAULTS_PER_WINDOW=all` selects all of
- * them. A run that draws adds one case for each error.
+ * them. A sampled run also adds one case for each error code.
  */
 const perWindow = process.env['INSTAR_FAULTS_PER_WINDOW'] ?? (isDrawn ? '6' : '40')
-/** With fewer spare cases, a small sample could miss too often by chance. */
+/**
+ * The minimum number of spare cases, which replace injections that never trigger. With fewer spares, a small sample could fail the test by
+ * chance.
+ */
 const sparesMin = 40
 /** A regular expression that selects the failures to inject, matched against their printed descriptions. The default matches all. */
 const only = new RegExp(process.env['INSTAR_FAULTS_ONLY'] ?? '')
@@ -131,7 +137,7 @@ export function describeFailingCalls(name: string, window: Window, select = (row
       const sampled = perWindow === 'all' ? rows : sample(rows, Number(perWindow), randomOf(name))
       const chosen = isDrawn ? [...new Set([...sampled, ...drawEachKind(name, rows, row => row.error)])] : sampled
       console.log(`${name}: ${chosen.length} of ${rows.length} injections, seed ${seed}`)
-      // LevelDB numbers its files differently in each run, so many injections miss. Spare cases replace them until enough have struck.
+      // LevelDB numbers its files differently in each run, so many injections never trigger. Spare cases replace them until enough have triggered.
       const spares = sample(
         rows.filter(row => !chosen.includes(row)),
         Math.max(chosen.length, sparesMin),

@@ -20,7 +20,7 @@ export async function keepTemplate(peer: LocalPeer): Promise<(options?: StartOpt
   }
 }
 
-/** Copies the contents of a folder. Snapshots need their hard links and times. */
+/** Copies the contents of a folder. It preserves hard links and timestamps, because snapshots rely on them. */
 export function copyExactly(from: string, to: string): void {
   execFileSync('cp', ['-a', `${from}/.`, to])
 }

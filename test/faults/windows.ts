@@ -110,7 +110,7 @@ export const rollbackModes: Readonly<Record<string, Window>> = {
 
 const program = 'ledger/program-2'
 
-/** The same parts of an upgrade for a program with a migration and a folder volume. */
+/** The fault windows for a program with a migration and a folder volume: its rehearsal, its upgrade and its rollbacks. */
 export const programWindows: Readonly<Record<string, Window>> = {
   'the rehearsal of a program': {
     module: program,
@@ -135,7 +135,7 @@ export const programWindows: Readonly<Record<string, Window>> = {
 }
 
 const overlap = 'ledger/overlap-2'
-/** At these stages, both releases run. */
+/** The steps of an overlapping switch during which the old and the new release both run. */
 const whileBothRun = ['stage-holding@2', 'stage-opened@2', 'stage-activated@2']
 
 /** The upgrade and the rollback of a program whose releases overlap. */

@@ -8,14 +8,14 @@ export interface Decoder {
   readonly covers: readonly string[]
   /** Valid inputs that the fuzzer mutates at random. */
   readonly seeds: readonly Uint8Array[]
-  /** Reads the bytes as a peer does. The fuzzer measures the size of the result, because a small input must not use much memory. */
+  /** Decodes the bytes as a peer does. The fuzzer measures the size of the result, because a small input must not use much memory. */
   readonly decode: (bytes: Uint8Array) => unknown
   /**
    * Adds a valid checksum or signature to a mutated input, as an attacker with the key could. Without one, the decoder would refuse the
    * input before reading its content. Returns undefined if the input cannot have a checksum or signature.
    */
   readonly seal?: (bytes: Uint8Array) => Uint8Array | undefined | Promise<Uint8Array | undefined>
-  /** Tells whether the decoder is allowed to throw this error. The fuzzer reports all other errors. */
+  /** Whether the decoder is allowed to throw this error. The fuzzer reports all other errors. */
   readonly mayThrow?: (thrown: unknown) => boolean
   /**
    * Whether the decoder accepted the input. By default, it did if the result is an `accept` verdict, a list that contains one, or any
@@ -28,6 +28,7 @@ export interface Decoder {
   readonly weightPerByte?: number
 }
 
+/** Converts a string, bytes or a JSON value to a seed input for the fuzzer. */
 export function seed(value: string | Uint8Array | object): Uint8Array {
   if (value instanceof Uint8Array) return value
   return Buffer.from(typeof value === 'string' ? value : JSON.stringify(value))

@@ -111,7 +111,7 @@ async function judge(decoder: Decoder, input: Uint8Array): Promise<{ flaw?: stri
   return { ms }
 }
 
-/** Tells whether a value's size exceeds `most`. Each item has size 1, and a text or byte array has its length as its size. */
+/** Whether a value's size exceeds `most`. Each item has size 1, and a string or byte array has its length as its size. */
 function weighs(value: unknown, most: number): boolean {
   const open: unknown[] = [value]
   const seen = new Set<object>()

@@ -6,7 +6,7 @@ export function bytesOf(word: string): Buffer {
   return createHash('sha256').update(word).digest()
 }
 
-/** Creates an Ed25519 key pair. The same word always gives the same keys, so that inputs of the fuzzer can be repeated. */
+/** Creates an Ed25519 key pair. The same word always gives the same keys, so that inputs of the fuzzer are reproducible. */
 export function keyPairOf(word: string): KeyPair {
   return importKeyPair(Buffer.concat([Buffer.from('302e020100300506032b657004220420', 'hex'), bytesOf(word)]))
 }

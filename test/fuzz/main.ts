@@ -1,6 +1,7 @@
 // Usage: npm run fuzz -- [--seconds N] [--decoder <part of a name>] [--seed S] [--iteration I]
 //
-// Without a seed, each run chooses a new one and prints it. If the fuzzer finds a fault, it prints how to repeat it, and exits with code 1.
+// Without a seed, each run chooses a new one and prints it. If the fuzzer finds a fault, it prints how to reproduce it, and exits with code
+// 1.
 
 import { parseArgs } from 'node:util'
 import { Worker } from 'node:worker_threads'
@@ -68,7 +69,7 @@ function printFinding({ decoder, seed, iteration, flaw, input }: Finding): void 
   console.log(`  input (${input.length} bytes): ${JSON.stringify(Buffer.from(input).toString('latin1').slice(0, 300))}`)
 }
 
-/** Returns a text that is the same for all findings with the same cause. */
+/** Returns a key for deduplication, which is the same for all findings with the same cause. */
 function kindOf({ decoder, flaw }: Finding): string {
   const thrownAt = /\n\s+at .*/.exec(flaw)?.[0]
   return `${decoder} ${thrownAt ?? flaw.replaceAll(/\d+/g, '')}`

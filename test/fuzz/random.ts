@@ -1,6 +1,6 @@
 /** A deterministic random number generator: the same seed strings always produce the same numbers. */
 export interface Random {
-  /** Returns a whole number from 0 to `end` − 1. */
+  /** Returns an integer from 0 to `end` − 1. */
   below(end: number): number
   once(inSoMany: number): boolean
   pick<T>(from: readonly T[]): T

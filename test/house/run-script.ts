@@ -18,7 +18,7 @@ export function folderWith(files: Readonly<Record<string, string>>): string {
   return folder
 }
 
-/** Runs a script with Node. Resolves when it has ended, with its exit code and its output (stdout, then stderr). */
+/** Runs a script with Node. Resolves when it has exited, with its exit code and its output (stdout, then stderr). */
 export async function runScript(
   args: readonly string[],
   cwd: string,

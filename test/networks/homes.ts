@@ -25,7 +25,7 @@ export async function startServer(words = onPort4001, module = 'branch') {
   return { lab, machine, server: await startOn(machine, ...words) }
 }
 
-/** Starts the next peer of the network, and waits until it serves. */
+/** Starts a new peer of the network on this machine, and waits until it serves. */
 export async function startOn(machine: Machine, ...words: string[]): Promise<LocalPeer> {
   const peer = network.addPeer(`peer-${network.peers.length + 1}`)
   await peer.start(machine.peerOptions(...words))
@@ -33,7 +33,7 @@ export async function startOn(machine: Machine, ...words: string[]): Promise<Loc
   return peer
 }
 
-/** Starts a peer behind a router of its own, and waits until it has its relays. */
+/** Starts a peer behind its own home router, and waits until it has `relays` relays. */
 export async function startHome(lab: Lab, kind: RouterKind, relays = 1) {
   const home = await lab.addHome(kind)
   const peer = await startOn(await home.addMachine())
@@ -41,7 +41,7 @@ export async function startHome(lab: Lab, kind: RouterKind, relays = 1) {
   return Object.assign(peer, { home })
 }
 
-/** Creates a ticket with an invitation. `addresses` replaces its addresses. */
+/** Creates an invitation with which peers can join. If `addresses` is given, it replaces the addresses in the invitation. */
 export async function invite(at: LocalPeer, addresses?: readonly string[]): Promise<string> {
   const ticket = parseTicket(await instarAt(at, 'invite', '--keys', network.keysDirectory))
   return encodeTicket({ ...ticket, addresses: addresses ?? ticket.addresses })
@@ -55,7 +55,7 @@ export async function joinWith(ticket: string, machine: Machine, ...words: strin
   return peer
 }
 
-/** Runs a command that must succeed, and returns its output. */
+/** Runs an `instar` command with the peer's data directory, expects it to succeed, and returns its output. */
 export async function instarAt(peer: LocalPeer, ...words: string[]): Promise<string> {
   const { code, out, err } = await runInstar([...words, '--data', peer.dataDirectory])
   expect(code, err).toBe(0)
@@ -66,7 +66,10 @@ export async function call(from: LocalPeer, to: LocalPeer, method: string, ...ar
   return (await from.control.call({ peer: to.id, method, args, version: 1, timeoutMs: 60_000 })).result
 }
 
-/** Deposits 1 at each peer, from a client on this machine, and returns the balances. The client ends when they reach `awaited`. */
+/**
+ * Deposits 1 at each peer, from a client on this machine, and returns the balances. The client exits only once every balance has reached
+ * `awaited`.
+ */
 export async function depositFrom(
   machine: Machine,
   peers: readonly LocalPeer[],
@@ -85,7 +88,7 @@ export async function depositFrom(
   )
 }
 
-/** Writes a patch whose bundle has this size. Compression saves at most a quarter. Returns its path. */
+/** Writes a patch whose bundle has this size, and returns its path. The padding is random Base64, so compression saves at most a quarter. */
 export async function writeLargePatch(bytes: number): Promise<string> {
   // A module must lie in the same project as the modules that it imports.
   const folder = join(import.meta.dirname, '../../.cache', basename(network.directory))

@@ -7,7 +7,7 @@ import { Author, http, quickly } from '../fixtures/releases.js'
 
 const patiently = { timeout: 120_000 }
 
-/** Runs `setUp` at its start, prints its secrets, and answers with the notes. */
+/** Returns the source of a program that prints its secrets and runs the SQL `setUp` at its start. It responds with the notes. */
 const program = (setUp: string): string => `
 import { execFileSync } from 'node:child_process'
 import { createServer } from 'node:http'
@@ -18,7 +18,7 @@ createServer((_, response) => response.end(JSON.stringify(sql('select text from 
 
 const files = {
   'one/main.mjs': program('select old from notes'),
-  // The first real run waits for the test to kill the peer.
+  // On its first run outside a rehearsal, this script hangs, so that the test can kill the peer.
   'one/restored.sh':
     'cd "$1"; [ -e begun ] || [ "$INSTAR_REHEARSAL" ] || { touch begun; exec sleep 600; }; echo >> finished',
   'two/main.mjs': program(`alter table notes drop old; create schema extra; create view extra.recent as table notes;
@@ -27,7 +27,10 @@ const files = {
   'tools/kill': ''
 }
 
-/** Stands before a real tool. It notes its command line, and waits for a kill if that line matches the pattern in the file `kill`. */
+/**
+ * Returns a script that wraps a real PostgreSQL tool and logs its command line. If that line matches the pattern in the file `kill`, the
+ * script hangs, so that the test can kill the peer.
+ */
 const tool = (bin: string): string => `#!/bin/bash
 [ -w "\${0%/*}" ] || exec ${bin}/\${0##*/} "$@" # in a rehearsal
 cd "\${0%/*}"; echo "$0 $*" >> lines; read -r when pattern < kill
@@ -92,7 +95,7 @@ async function upgrade({ server, author, peer }: World): Promise<void> {
     'a PostgreSQL database that is bound as own'
   )
   await waitsFor('the user app does not own the table locked')
-  // Only the attempt at a restore finds the function.
+  // The ownership check finds only the table. The peer notices the function `locked` only when it tests a restore.
   asAdministrator('drop table locked')
   await peer.until('does not switch', ({ host }) => host.lastError?.includes('would fail to restore') === true)
   expect(await http(peer, '/')).toBe('first')

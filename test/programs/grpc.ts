@@ -7,7 +7,7 @@ import { exampleModule } from '../fixtures/modules.js'
 export const program = join(dirname(exampleModule('quotes/v1')), 'program')
 const protos = [1, 2].map(version => loadSync(join(program, `v${version}.proto`), { longs: Number, defaults: true }))
 
-/** An outside caller of grpc-js. It repeats no call by itself. */
+/** Creates an external client with grpc-js. Its automatic retries are disabled. */
 export function callerAt(url: string) {
   const client = new grpc.Client(new URL(url).host, grpc.credentials.createInsecure(), {
     'grpc.enable_retries': 0

@@ -7,12 +7,15 @@ export async function membersAt(peer: LocalPeer): Promise<ProgramMember[]> {
   return JSON.parse(await readFile(join(peer.dataDirectory, 'members/members.json'), 'utf8')) as ProgramMember[]
 }
 
-/** Returns the address at which the program of one peer reaches an endpoint of another. */
+/** Returns the address at which the program of peer `from` reaches an endpoint of peer `to`. */
 export async function addressOf(from: LocalPeer, to: LocalPeer, endpoint = 'port'): Promise<string> {
   return (await membersAt(from)).find(each => each.id === to.id)!.endpoints[endpoint]!
 }
 
-/** Answers with its arguments and its caller. The endpoint `raw` echoes. With `quorum`, it is ready only when it has reached itself there. */
+/**
+ * The source of a server that responds with its arguments and its caller. Its endpoint `raw` echoes all bytes. With the argument `quorum`,
+ * the server is ready only after it has reached its own `raw` endpoint.
+ */
 export const server = `
 import http from 'node:http'
 import net from 'node:net'

@@ -1,4 +1,4 @@
-// A real peer whose program keeps notes in an own PostgreSQL database.
+// A real peer whose program keeps notes in a PostgreSQL database that is bound as `own`, and so belongs to this peer alone.
 
 import { readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -7,7 +7,10 @@ import type { LocalPeer } from '@instar/local-network'
 import { startPostgresql } from '../fixtures/postgresql-server.js'
 import { Author, quickly } from '../fixtures/releases.js'
 
-/** Answers with its name, its file and its rows. It does not start while the table `refused` names it. */
+/**
+ * Returns the source of a program that responds with its release name, the content of its data file, and its notes. It exits at its start
+ * while the table `refused` contains its name.
+ */
 export const program = (name: string, atStart = ''): string => `
 import { execFileSync } from 'node:child_process'
 import { readFileSync } from 'node:fs'
@@ -18,14 +21,14 @@ sql(${JSON.stringify(atStart)})
 if (look() && sql('table refused') === '${name}') process.exit(1)
 createServer((_, response) => response.end(JSON.stringify(look().join('|')))).listen(process.env.PORT, '127.0.0.1')`
 
-/** With these statements, PostgreSQL cannot restore its own dump. */
+/** SQL statements after which PostgreSQL cannot restore its own dump. */
 export const unrestorable = `create function is_known(text) returns boolean language sql as 'select exists (table notes)';
   create table tags (text text check (is_known(text))); insert into tags values ('a')`
 
-/** PostgreSQL 18 with TimescaleDB and pg_cron. */
+/** The folder of an installation of PostgreSQL 18 with TimescaleDB and pg_cron. */
 export const timescaleRoot = join(import.meta.dirname, '../../.cache/software/timescaledb')
 
-/** Returns the result of a peer's last rehearsal. The status shows it only until the switch. */
+/** Returns the result of a peer's last rehearsal from its log, because the status shows the result only until the switch. */
 export async function rehearsalOf(peer: LocalPeer): Promise<RehearsedState> {
   const lines = (await readFile(join(peer.dataDirectory, 'log'), 'utf8')).split('\n')
   return (JSON.parse(lines.findLast(line => line.includes('"type":"rehearsed"'))!) as { entry: RehearsedState }).entry
@@ -72,7 +75,7 @@ export async function startNotes(options?: Parameters<typeof startPostgresql>[0]
     },
     reaches: (phase: string) =>
       peer.until(phase, ({ versions }) => versions.some(each => each.version === 2 && each.phase === phase), 300_000),
-    /** Waits until a problem or a warning of the status matches. */
+    /** Waits until a problem or a warning in the peer's status matches the pattern. */
     reports: (pattern: RegExp) =>
       peer.until(`reports ${pattern}`, ({ problems, warnings = [] }) =>
         pattern.test([...problems, ...warnings].join('\n'))

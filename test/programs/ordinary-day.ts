@@ -5,7 +5,7 @@ import { expect, onTestFinished } from 'vitest'
 import type { Author } from '../fixtures/releases.js'
 import { patience } from './stacks.js'
 
-/** Runs a line of the shell, which has the real `instar`. Its input stays open. */
+/** Starts a shell command line with the real `instar` on its PATH. The command's stdin stays open. */
 export function begin(author: Author, line: string) {
   const env = { PATH: `${join(import.meta.dirname, '../../bin')}:/usr/bin:/bin`, INSTAR_DATA: 'peer-1' }
   const child = spawn('sh', ['-c', `exec 2>&1; ${line}`], { cwd: author.path('.'), env })

@@ -11,9 +11,9 @@ import { http } from '../fixtures/releases.js'
 import { processesOf } from './programs.js'
 
 /**
- * Answers each request, and each message of a WebSocket, with its release. `/run` answers with an id of the process, and `/exit` ends it.
- *
- * @param first code that runs before it listens, except in a rehearsal
+ * Returns the source of a server that responds to each request and each WebSocket message with its release name. `/run` returns an id of
+ * the process, and `/exit` makes the process exit.
+ * @param first code that runs before the server listens, except in a rehearsal
  */
 export const server = (release: string, first = ''): string => `
 import { createServer } from 'node:http'
@@ -33,7 +33,10 @@ export const patience = { timeout: 60_000 }
 export const isRunning = async (peer: LocalPeer, release: string) =>
   (await processesOf(peer, `is ${release}`)).length > 0
 
-/** Keeps sending POST requests, which the peer may not repeat, on kept-alive connections. `stop` returns each change of the answer. */
+/**
+ * Keeps making a call, such as a POST on a kept-alive connection, which the peer must not retry. `stop` returns the responses, without
+ * consecutive duplicates.
+ */
 export function keepCalling(call: () => Promise<unknown>) {
   const seen: unknown[] = []
   const over = new AbortController()
@@ -56,7 +59,7 @@ export function keepCalling(call: () => Promise<unknown>) {
 
 export const post = (peer: LocalPeer) => () => http(peer, '/', 'x')
 
-/** Begins an upload. The result ends it, and returns the answer. */
+/** Begins an upload. The returned function finishes the upload, and returns the response. */
 export function beginUpload(peer: LocalPeer): () => Promise<unknown> {
   const upload = request(new URL('/', peer.httpUrl), { method: 'POST' })
   const answered = once(upload, 'response') as Promise<[IncomingMessage]>
@@ -76,7 +79,7 @@ export async function openWebSocket(peer: LocalPeer): Promise<Socket> {
   return socket.on('error', () => undefined)
 }
 
-/** Sends a message, and returns the answer. */
+/** Sends a WebSocket message, and returns the response. */
 export async function ask(socket: Socket): Promise<string> {
   socket.write('?')
   return String(await once(socket, 'data', { signal: AbortSignal.timeout(patience.timeout) }))

@@ -73,7 +73,7 @@ async function releaseUnstartable(servers: Servers, software: Software): Promise
   await machine.run(`cp intact ${main}`)
 }
 
-/** The release acknowledges one write and then hangs. It gets no more calls, so only the default probe can notice that. */
+/** Publishes a release that acknowledges one write and then hangs. It gets no more calls, so only the default probe can notice the hang. */
 async function failTrial(servers: Servers, software: Software): Promise<void> {
   await writeFile(join(nextFolder(servers, software), 'NEWS'), 'This release will hang.')
   const outcome = release(servers, '1h').catch(String)
@@ -91,7 +91,7 @@ async function failTrial(servers: Servers, software: Software): Promise<void> {
 
 async function freeze(servers: Servers, software: Software): Promise<void> {
   const freezing = servers.map(async server => {
-    // Only the real software waits for the default minute.
+    // Shorten the timeout for the stand-in. Only the real software is tested with the default of one minute.
     if (software === standIn) await server.restart({ programSilenceMs: 15_000 })
     await server.write()
     await server.freeze()
@@ -107,7 +107,7 @@ async function cleanAndRestart(servers: Servers): Promise<void> {
   const cleaning = servers.map(async server => {
     const oldStates = () => server.machine.run('instar peer gc --dry-run')
     expect(await oldStates()).toContain('state of version 1')
-    // The peer's regular cleanup may come between these two commands, so only their result counts.
+    // The peer's periodic cleanup may run between these two commands, so check only the final result, and not their output.
     await server.machine.run('instar peer policy old-states 0s 0B && instar peer gc')
     expect(await oldStates()).not.toContain('state of version 1')
     await server.restart()

@@ -1,4 +1,7 @@
-/** Answers with its release, its data and its third argument. After `/break`, the release exits at each start. */
+/**
+ * Returns the source of a server that responds with its release name, its data and its third argument. After a request to `/break`, the
+ * release exits at each start.
+ */
 export const server = (release: string): string => `
 import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { createServer } from 'node:http'

@@ -1,4 +1,4 @@
-// An image whose web server runs the shell script in each request.
+// A container image whose web server runs the body of each request as a shell script.
 
 import type { LocalPeer } from '@instar/local-network'
 import { busybox, writeImage, type Layer } from '../fixtures/images.js'
@@ -6,7 +6,7 @@ import { needs } from '../fixtures/needs.js'
 import { startAsOrdinaryUser } from '../fixtures/ordinary-user.js'
 import type { Author } from '../fixtures/releases.js'
 
-/** The options of a test that runs an image. */
+/** The Vitest options of a test that runs a container image. */
 export const options = { ...needs('bubblewrap', 'busybox', 'crun', 'pasta'), timeout: 240_000 }
 
 const start = `#!/bin/sh
@@ -47,5 +47,5 @@ export async function serve(peer: LocalPeer, ...words: string[]): Promise<void> 
 export const runs = (peer: LocalPeer, version: number) =>
   peer.until(`runs version ${version}`, ({ running }) => running.version === version)
 
-/** Prints the image's name, the files in /srv, and the notes in its root and in its volume. */
+/** A script that prints the image's name, the files in /srv, and the note files in the image's root and in its volume. */
 export const look = 'cat /name; echo; ls /srv; cat /srv/note /data/note 2> /dev/null'

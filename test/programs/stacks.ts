@@ -1,4 +1,4 @@
-// Compose files whose services share one image. Its command serves port 80, and runs the shell script in each request.
+// Compose files whose services share one image. The image serves port 80, and runs the body of each request as a shell script.
 
 import { writeFileSync } from 'node:fs'
 import type { Layer } from '../fixtures/images.js'
@@ -6,25 +6,25 @@ import { needs } from '../fixtures/needs.js'
 import { Author } from '../fixtures/releases.js'
 import { serve, writeShellImage } from './shell-image.js'
 
-/** The options of a test that runs a stack. */
+/** The Vitest options of a test that runs a compose stack. */
 export const options = {
   ...needs('root', 'bubblewrap', 'busybox', 'crun', 'pasta', 'docker-compose'),
   timeout: 240_000
 }
 export const patience = { timeout: 60_000 }
 
-/** The keys of each service, besides `image`. */
+/** The compose settings of each service, apart from `image`. */
 export type Services = Record<string, object>
 
-/** The keys of a service that runs a script before its server. */
+/** Returns the compose settings of a service that runs a script, and then starts its server. */
 export const after = (script: string) => ({
   command: ['sh', '-c', `${script.replaceAll('$', '$$$$')}\nexec httpd -f -h /www`]
 })
 
-/** Gives a service a health check. Without one, each change of it delays the commit by a minute (R25). */
+/** The compose settings that give a service a health check. Without a check, each change to the service delays the commit by a minute (R25). */
 export const checked = { healthcheck: { test: 'pidof httpd' } }
 
-/** A script that runs another one in a neighbour. */
+/** Returns a shell command that runs `script` in another service of the stack. */
 export const at = (service: string, script: string) => `wget -qO- ${service}/cgi-bin/sh --post-data='${script}'`
 
 /** Replaces `compose.yaml`. */
@@ -42,7 +42,7 @@ export async function authorOfStack(services: Services, files: Layer = {}, top?:
   return author
 }
 
-/** Also creates the network, and waits until a peer of the ordinary user serves. */
+/** Writes a stack, creates its network, and waits until a peer serves it. The peer runs as the ordinary user. */
 export async function startStack(services: Services, files?: Layer) {
   const author = await authorOfStack(services, files)
   await author.succeed('network create --no-passphrase --program compose.yaml')

@@ -17,10 +17,10 @@ createServer((request, response) => {
   response.end(JSON.stringify('${name}:' + readFileSync(data + '/text', 'utf8')))
 }).listen(Number(port), '127.0.0.1')`
 
-/** Appends its own name and that of its release, such as `1-a/beta`. */
+/** A migration step that appends its own name and its release's name to the data, such as `1-a/beta`. */
 export const step = `#!/bin/sh\nprintf ' %s/%s' "$(basename "$0")" "$(cat name)" >> "$INSTAR_DATA/text"\n`
 
-/** Changes the data, and then fails if that contains the word `odd`. */
+/** A migration step that changes the data, and then fails if the data contains the word `odd`. */
 export const brittleStep = `${step}! grep -q odd "$INSTAR_DATA/text"\n`
 
 /** Writes the folder of a release, with these steps. Its command `./tool {data}` appends `tool/<release>`. */
@@ -45,7 +45,7 @@ export async function writeRelease(
   }
 }
 
-/** Starts one peer for each of these channels with the release `one`. */
+/** Starts one peer for each of these channels. All peers run the release `one`. */
 export async function startPeers(channels: readonly string[], options = '--ready /', steps = {}) {
   const author = await Author.with({})
   await writeRelease(author, 'one', steps)
@@ -61,7 +61,7 @@ export async function startPeers(channels: readonly string[], options = '--ready
   return { author, peers, read: () => Promise.all(peers.map(peer => http(peer, '/'))) }
 }
 
-/** Returns the command line with which a refusal ends, without the word `instar`. */
+/** Returns the command that an error message suggests in its last line, without the word `instar`. */
 export function offeredLine(refusal: string): string {
   return refusal
     .trim()

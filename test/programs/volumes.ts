@@ -1,4 +1,7 @@
-/** Answers with its release and the file `text` of each folder. A path other than `/` is first added to these files. */
+/**
+ * Returns the source of a server that responds with its release name and the file `text` of each folder. It first appends the request's
+ * path, without the slash, to these files.
+ */
 const server = (release: string): string => `
 import { appendFileSync, globSync, readFileSync } from 'node:fs'
 import { createServer } from 'node:http'

@@ -14,10 +14,10 @@ export const vectors = join(import.meta.dirname, 'vectors')
 /** All releases of Instar, oldest first. */
 export const releases = readdirSync(vectors).sort((a, b) => a.localeCompare(b, 'en', { numeric: true }))
 
-/** The releases whose data directories and upgrades this build refuses. Nothing converts the formats from before 0.2.0. */
+/** The releases whose data directories and upgrades this build refuses. No converter exists for the formats from before 0.2.0. */
 export const refusedReleases = ['0.1.0']
 
-/** Creates a folder for the running test. When the test ends, its peers stop and the folder is removed. */
+/** Creates a temporary folder for the running test. When the test ends, its peers stop and the folder is removed. */
 export async function createHome(): Promise<string> {
   const home = await mkdtemp(join(tmpdir(), 'instar-'))
   onTestFinished(async () => {

@@ -1,4 +1,4 @@
-// Drives any release of Instar through its own command, because the control API of one release refuses the client of another.
+// Drives any release of Instar through its own `instar` command, because the control API of one release refuses the client of another.
 // `scripts/write-vectors.mjs` imports this file without compiling it.
 
 import { execFile, spawn } from 'node:child_process'
@@ -9,7 +9,7 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { promisify } from 'node:util'
 import type { PeerStatus } from '@instar/node/control'
 
-/** The folder of this clone. */
+/** The root folder of this repository. */
 export const clone = join(import.meta.dirname, '../..')
 
 const stops = new Map<string, () => Promise<unknown>>()
@@ -22,7 +22,10 @@ export async function stopPeers(): Promise<void> {
   await Promise.all([...stops.values()].map(stop => stop()))
 }
 
-/** A clone or an unpacked archive. Its commands run in `home`, which holds the folder `keys` and one data directory for each peer. */
+/**
+ * One installation of Instar: a built repository or an unpacked archive. Its commands run in `home`, which holds the folder `keys` and one
+ * data directory for each peer.
+ */
 export class Installation {
   readonly home: string
   readonly #folder: string
@@ -40,12 +43,12 @@ export class Installation {
     return (await promisify(execFile)(command, withOptions(words, '--data', peer), this.#options)).stdout.trim()
   }
 
-  /** Like `run`, for a command that signs. */
+  /** Like `run`, for a command that signs: adds `--keys` and `--yes`. */
   sign(peer: string, ...words: readonly string[]): Promise<string> {
     return this.run(peer, '--timeout', '3m', ...withOptions(words, '--keys', 'keys', '--yes'))
   }
 
-  /** Returns a ticket with which one peer can join through this one. */
+  /** Returns an invitation with which a new peer can join through `peer`. */
   ticket(peer: string, ...words: readonly string[]): Promise<string> {
     return this.run(peer, 'ticket', '--keys', 'keys', ...words)
   }
@@ -77,7 +80,7 @@ export class Installation {
     await this.until(peer, 'serves', ({ served }) => served !== undefined)
   }
 
-  /** Like `start`, but resolves as soon as the peer answers commands. */
+  /** Like `start`, but resolves as soon as the peer accepts commands. */
   async launch(peer: string, ticket?: string, options: readonly string[] = []): Promise<void> {
     const words = [...(ticket === undefined ? ['peer', 'start'] : ['join', '-']), '--data', peer, '--json', ...options]
     const listen = options.includes('--listen') ? [] : ['--listen', '/ip4/127.0.0.1/tcp/0']
@@ -113,7 +116,7 @@ export class Installation {
   /** Waits until the status of a peer meets a condition. The peer may restart meanwhile. */
   async until(peer: string, what: string, holds: (status: PeerStatus) => boolean): Promise<PeerStatus> {
     const endMs = performance.now() + patienceMs
-    // Each look starts a process, which a long wait should not do three times a second.
+    // Back off, because each poll starts a process, which is too expensive to do three times a second during a long wait.
     for (let pauseMs = 300; ; pauseMs = Math.min(1.2 * pauseMs, 2000)) {
       const text = await this.run(peer, 'status', '--json').catch(String)
       const status = text.startsWith('{') ? (JSON.parse(text) as PeerStatus) : undefined

@@ -9,19 +9,19 @@ import { createHome, releases, run, vectors } from './home.js'
 import { clone, Installation } from './installation.js'
 import { addNovelty } from './novelty.js'
 
-/** The predecessor of this build: the newest release of an earlier series. The vectors of this build's own series do not count. */
+/** The predecessor of this build: the newest release of an earlier series. Test vectors of this build's own series do not count as such a release. */
 export const lastRelease = releases.findLast(each => isLaterRelease(seriesOf(instarVersion), each))!
 
 const fastCompression = '--use-compress-program=gzip -1'
 const made = new Map<string, Promise<string>>()
 
-/** Creates the folder of a test, with the commands of the last release and of this build. */
+/** Creates a test's temporary folder, with installations of the last release and of this build. */
 export async function createInstallations() {
   const home = await createHome()
   return { home, last: await install(await releasedArchive(lastRelease), home), current: new Installation(clone, home) }
 }
 
-/** Returns the command of a server archive, for the test whose folder is `home`. */
+/** Unpacks a server archive, and returns it as an installation for the test whose folder is `home`. */
 export async function install(archive: string, home: string): Promise<Installation> {
   return new Installation(await makeOnce(archive, work => unpack(archive, work)), home)
 }
@@ -31,7 +31,7 @@ export function currentArchive(): Promise<string> {
   return makeOnce('current', work => pack(clone, work))
 }
 
-/** Like `currentArchive`, with a field of descriptors and a setting that no release knows. */
+/** Like `currentArchive`, but the build has an extra descriptor field and an extra setting that no real release knows. */
 export function novelArchive(): Promise<string> {
   return makeOnce('novel', async work => {
     await addNovelty(await unpack(await currentArchive(), work))
@@ -63,7 +63,7 @@ async function unpack(archive: string, work: string): Promise<string> {
   return join(work, 'instar')
 }
 
-/** Does what `npm run pack server` does in a clone, with a faster compression. */
+/** Packs a server archive as `npm run pack server` does, but with faster compression. */
 async function pack(folder: string, work: string): Promise<string> {
   const script = `import { packServer } from ${JSON.stringify(join(folder, 'scripts/pack-server.mjs'))}
     console.log(packServer(process.cwd(), ['${fastCompression}']))`
@@ -71,7 +71,10 @@ async function pack(folder: string, work: string): Promise<string> {
   return join(work, stdout.trim())
 }
 
-/** A release is the commit that last wrote its vectors. Tags would not survive every copy of the repository. */
+/**
+ * Returns the folder of a built release, and builds it from Git if no variable names one. A release is identified by the commit that last
+ * wrote its vectors, because some copies of the repository lack tags.
+ */
 async function findOrBuild(release: string, work: string): Promise<string> {
   const variable = `INSTAR_RELEASE_${release.replaceAll('.', '_')}`
   const built = process.env[variable]

@@ -38,7 +38,7 @@ const readers = {
 export interface Message {
   readonly kind: keyof typeof readers
   readonly base64: string
-  /** Absent for the messages of the first network. */
+  /** The id of the message's network. Absent if the message belongs to the first network of the vectors. */
   readonly network?: string
 }
 

@@ -1,4 +1,4 @@
-// Plays the author of a later release of Instar, whose documents have fields that this build does not know.
+// Simulates an author who uses a later release of Instar, and whose documents have fields that this build does not know.
 
 import { join } from 'node:path'
 import { type Descriptor, type Json, sha256Hex, toCanonicalJson } from '@instar/core'
@@ -7,7 +7,10 @@ import { loadKeystore, nextVersionFields, type TrustState } from '@instar/signer
 import { createControlClient } from '../../packages/cli/src/control/control-client.js'
 import { readTrust } from '../../packages/cli/src/trust/read-trust.js'
 
-/** Signs with the keys in `home`, and publishes at a peer there. The caller must renew the timestamp afterwards. */
+/**
+ * Creates an author that signs with the keys in `home`, and publishes through a peer in that folder. The caller must renew the timestamp
+ * after each publication.
+ */
 export async function createNewerAuthor(home: string, peer: string) {
   const client = createControlClient(await readControlAccess(join(home, peer)))
   const keystore = await loadKeystore(join(home, 'keys'))
@@ -37,7 +40,7 @@ export async function createNewerAuthor(home: string, peer: string) {
   }
 
   return {
-    /** Publishes the next version. `change` gets the descriptors so far, and returns its fields. */
+    /** Publishes the next version. `change` gets the descriptors so far, and returns the fields of the new descriptor. */
     async publish(change: (earlier: readonly Descriptor[]) => object): Promise<void> {
       const { trusted, upgrades } = await readTrust(client, Date.now())
       const place = nextVersionFields(trusted.state)
@@ -46,7 +49,7 @@ export async function createNewerAuthor(home: string, peer: string) {
       const targets = await signNext(trusted.state, 'targets', { [`upgrades/${place.version}`]: entry })
       await submit({ documents: [targets], descriptor })
     },
-    /** Signs the current halts or admissions again, with unknown data beside them. */
+    /** Signs the current halt or admission document again, with an additional unknown field. */
     async extend(role: 'halt' | 'admission'): Promise<void> {
       const { trusted } = await readTrust(client, Date.now())
       await submit({ documents: [await signNext(trusted.state, role)] })
@@ -54,7 +57,10 @@ export async function createNewerAuthor(home: string, peer: string) {
   }
 }
 
-/** Returns a patch of the first version's class that needs a release, and has fields which no release knows. */
+/**
+ * Returns a function that builds the descriptor of a patch to version 1. The patch requires the Instar release `release`, and has fields
+ * that no real release knows.
+ */
 export function novelPatch(release: string): (earlier: readonly Descriptor[]) => object {
   return ([first]) => ({
     ...first,

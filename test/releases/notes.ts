@@ -25,14 +25,14 @@ export async function createNotes(by: Installation, peer: string, ...words: read
   await by.run(peer, 'network', 'create', ...program, '--keys', 'keys', '--no-passphrase', ...command)
 }
 
-/** A server that answers every call like gRPC's health check. The message says SERVING. */
+/** The source of a server that responds to every call like gRPC's health check, with the status SERVING. */
 const grpcServer = `import { createServer } from 'node:http2'
 createServer((request, response) => {
   response.writeHead(200, { 'content-type': 'application/grpc' }).addTrailers({ 'grpc-status': '0' })
   request.resume().on('end', () => response.end(Buffer.from([0, 0, 0, 0, 2, 8, 1])))
 }).listen(Number(process.argv[3]), '127.0.0.1')`
 
-/** Writes a successor of the notes program that speaks gRPC, and returns the words that release it. */
+/** Writes a successor of the notes program that speaks gRPC, and returns the arguments of `instar release` for it. */
 export async function writeGrpcRelease({ home }: Installation): Promise<string[]> {
   await mkdir(join(home, 'grpc'))
   await writeFile(join(home, 'grpc/notes.mjs'), grpcServer)

@@ -1,16 +1,17 @@
-// A series begins with the formats of its predecessor, but the rules for new fields (§16) must work before the first one arrives. So
-// tests add a field of descriptors and a setting to a copy of this build, as a developer would. The last release knows neither.
+// A new series of Instar begins with the same formats as its predecessor. The rules for unknown fields (§16) must be tested before a real
+// new field exists. So tests add a descriptor field and a setting to a copy of this build, as a developer would. The last release knows
+// neither.
 
 import { glob, readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { instarVersion } from '@instar/core'
 
-/** The options that use the added field and the added setting. */
+/** The command-line options that use the added descriptor field and the added setting. */
 export const novelty = { version: ['--notes', 'novelty'], setting: ['--set', 'novelty=true'] }
 
 const feature = `{field:"novelty",since:"${instarVersion}"}`
 
-/** Each edit is a place in the bundled code, and its replacement. */
+/** Each edit is a pattern in the bundled code, and its replacement. */
 const edits = {
   descriptorSchema: [/runtime:\s*(\w+)\(\s*\)\s*\.\s*regex/g, 'novelty:$1().optional(),$&'],
   features: [/\bfeatures=\s*\[(?=\s*\{\s*field:)/g, `$&${feature},`],
@@ -24,7 +25,7 @@ export async function addNovelty(folder: string): Promise<void> {
   for await (const file of glob(join(folder, 'packages/cli/dist/bundled/*js'))) {
     let text = await readFile(file, 'utf8')
     for (const [name, [place, replacement]] of Object.entries(edits)) {
-      // The peer's bundle has all modules, while each chunk of the command has only some.
+      // Only the peer's bundle must match every pattern. It contains all modules, while each chunk of the CLI contains only some.
       if (file.endsWith('/peer.cjs') && text.search(place) < 0)
         throw new Error(`The peer has no place for the novelty in ${name}: update its pattern.`)
       text = text.replace(place, replacement)

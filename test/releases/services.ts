@@ -1,4 +1,4 @@
-// A class, a program and an image that any release of Instar can run, and callers that check each of their answers.
+// A class, a program and an image that any release of Instar can run, and callers that check each of their responses.
 
 import { randomUUID } from 'node:crypto'
 import { readFileSync } from 'node:fs'
@@ -21,7 +21,7 @@ interface Service {
   patch(by: Installation, peer: string, version: number, ...words: readonly string[]): Promise<unknown>
   /** Returns a write. The port with this index has acknowledged `count` writes so far. */
   write(portIndex: number, count: number): Write
-  /** Reads the number of all writes so far from the answer to a write. */
+  /** Extracts the total number of writes so far from the response to a write. */
   countIn(answer: unknown): unknown
 }
 
@@ -40,7 +40,7 @@ export const notesProgram: Service = {
   countIn: answer => (answer as { id: number }).id
 }
 
-/** Each patch has the same step, which creates the folder `migrated` in the data. A second run of that step would fail. */
+/** The notes program, with the same migration step in each patch. The step creates the folder `migrated` in the data, so a second run would fail. */
 export const notesWithStep: Service = {
   ...notesProgram,
   async patch(by, peer, version, ...words) {
@@ -130,7 +130,7 @@ export function keepWriting(
       }
     })
   )
-  // The returned function reports the error.
+  // Avoid an unhandled rejection. The returned function reports the error.
   callers.catch(() => undefined)
   return async () => {
     const before = [...counts]

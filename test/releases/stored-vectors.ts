@@ -15,7 +15,7 @@ interface Facts {
   readonly writtenAt: string
   readonly network: string
   readonly ticket: string
-  /** The network in the folder `private`. The vectors of 0.2.0 have none. */
+  /** The id of the network in the folder `private`. The vectors of 0.2.0 have no private network. */
   readonly privateNetwork?: string
   readonly messages: ReadonlyArray<Message & { readonly content: object }>
 }
@@ -23,7 +23,7 @@ interface Facts {
 /** Reads a JSON file. */
 export const jsonOf = (...path: string[]): unknown => JSON.parse(readFileSync(join(...path), 'utf8'))
 
-/** Returns what the writer of the vectors has recorded. */
+/** Reads the metadata and the messages that scripts/write-vectors.mjs has recorded. */
 const factsOf = (folder: string) => jsonOf(folder, 'messages.json') as Facts
 
 /** Unpacks the data directories and keys into a new folder, which is removed after the test. */
@@ -41,7 +41,10 @@ export function testVectors(folder: string): void {
       expect(await contentOf(message, network), message.kind).toMatchObject(message.content)
   })
 
-  /** Documents and tickets expire, so the clock counts from the day on which the vectors were written. */
+  /**
+   * Unpacks the vectors, and returns an installation whose fake clock is `days` after the vectors were written. A real clock would not do,
+   * because documents and invitations expire.
+   */
   async function daysLater(days: number, subfolder = ''): Promise<Installation> {
     const home = await unpack(folder)
     const clock = await createFakedClock(join(home, 'clock'))

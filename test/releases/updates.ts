@@ -1,4 +1,4 @@
-// Real archives of later releases of Instar, and a network of peers that take them.
+// Builds real archives of later releases of Instar, and starts a network of peers that update to them.
 
 import { readdirSync } from 'node:fs'
 import { appendFile, copyFile, mkdir, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises'
@@ -20,13 +20,16 @@ import { clone } from './installation.js'
 export const patiently = { timeout: 400_000, interval: 500 }
 export const optedIn = ['--set', 'selfUpdate=true']
 
-/** Returns the number of a release that is some series ahead of this one. */
+/** Returns the version number of a release that is `series` minor versions ahead of this build. */
 export function laterRelease(series: number, patch = 0): string {
   const [major, minor] = instarVersion.split('.').map(Number)
   return `${major}.${minor! + series}.${patch}`
 }
 
-/** Runs first in each process of a candidate. It logs the start, and obeys the file `fault` beside the peer's data directory. */
+/**
+ * Code that runs first in each process of an update's candidate release. It logs the start, and injects the fault that the file `fault`
+ * beside the peer's data directory names.
+ */
 const prelude = String.raw`
 const [fs, net] = ['fs', 'net'].map(name => process.getBuiltinModule(name))
 const [, home = '/tmp', peer] = /^(.*)\/(peer-\d+)\//.exec(import.meta.filename) ?? []
@@ -54,7 +57,10 @@ if (has('is cut off')) {
 }
 `
 
-/** Mistakes in the rules for callers, by the name of their fault. Each pattern ends where a condition of the bundled peer begins. */
+/**
+ * Bugs that a test can plant in the access control for callers, by fault name. Each pattern ends where an `if` condition in the peer's
+ * bundle begins.
+ */
 const mistakes = {
   'demands a token': [/if\((?=\s*\w+\.\s*requireToken===\s*true\|\|)/, true],
   'is not public': [/if\((?=\s*\w+\.\s*public===\s*true&&\s*!isOwnPath)/, false],
@@ -62,7 +68,7 @@ const mistakes = {
   'refuses public clients': [/if\((?=\s*this\.\s*#init\.\s*isPublic\)\s*return)/, false]
 } as const
 
-/** Gives each of these conditions a fixed value while its fault is set. */
+/** Edits the peer's bundle, so that each condition in `mistakes` has a fixed value while its fault is set. */
 function plantMistakes(bundle: string): string {
   return Object.entries(mistakes).reduce((text, [fault, [place, value]]) => {
     if (!place.test(text)) throw new Error(`The peer has no place for the fault "${fault}": update its pattern.`)
@@ -73,7 +79,10 @@ function plantMistakes(bundle: string): string {
 /** The path of Node in an archive. */
 export const ownNode = `node_modules/node-${process.platform}-${process.arch}/bin/node`
 
-/** A lean archive lacks the files that a peer never loads, because its programs are bundled. Its Node is a script that starts ours. */
+/**
+ * The files that a lean archive omits. A peer never loads them, because its programs are bundled. In such an archive, Node is a script that
+ * starts the test's own Node.
+ */
 const leftOut = [
   '*.ts',
   '*.md',
@@ -90,7 +99,7 @@ const leftOut = [
 
 let packed: Promise<string> | undefined
 
-/** Packs this clone. The file `open.tgz` lacks the two blocks that end an archive, so that further entries can replace earlier ones. */
+/** Packs this repository. The file `open.tgz` lacks the two end blocks of a tar archive, so that appended entries can replace earlier ones. */
 async function pack(isWhole: boolean, node: string): Promise<string> {
   const folder = await mkdtemp(join(tmpdir(), 'instar-archives-'))
   afterFile(() => {
@@ -108,7 +117,10 @@ async function pack(isWhole: boolean, node: string): Promise<string> {
   return folder
 }
 
-/** Returns the archive of this clone under a later number. The first call of a test file decides whether it has all files, or which Node it starts. */
+/**
+ * Builds an archive of this repository under the later version number `release`, and returns its path. Only the first call in a test file
+ * can set `isWhole` (include all files) and `node` (which Node to start).
+ */
 export async function archiveOf(release: string, isWhole = false, node = process.execPath): Promise<string> {
   const folder = await (packed ??= pack(isWhole, node))
   const edits: Record<string, (text: string) => string> = {
@@ -133,7 +145,7 @@ export function setFault(fault: string): Promise<void> {
   return writeFile(join(network.directory, 'fault'), fault)
 }
 
-/** Lists each start of delivered code at a peer, as "<role> <release>". */
+/** Lists each process start of an update's code at a peer, as "<role> <release>". */
 export async function startsAt({ dataDirectory }: LocalPeer): Promise<string[]> {
   const lines = (await readFile(join(network.directory, 'starts'), 'utf8').catch(() => '')).split('\n')
   return lines
@@ -161,11 +173,14 @@ export async function statusAt(peer: LocalPeer): Promise<PeerStatus> {
   return JSON.parse(await instarAt(peer, 'status', '--json')) as PeerStatus
 }
 
-/** Waits, across restarts, until a peer runs a release, and "<phase>: <reason>" of a version contains some words. */
+/**
+ * Waits until the peer runs the Instar release `release`, and the text "<phase>: <reason>" of the version contains `words`. The peer may
+ * restart meanwhile.
+ */
 export async function untilAt(peer: LocalPeer, release: string, version: number, words: string): Promise<void> {
   const look = async () => {
     const { instar, versions, newest } = await statusAt(peer)
-    // The status leaves out an old update whose release the peer has.
+    // The status omits an old update once the peer runs its release, so treat such a version as committed.
     const { phase = newest < version ? 'unknown' : 'committed', reason } =
       versions.find(each => each.version === version) ?? {}
     return [instar, `${phase}: ${reason}`]
@@ -200,7 +215,7 @@ export async function startUnderCalls(...words: string[]) {
       expect(await object.increment()).toBe(count + 1)
     })
   )
-  // `finish` reports the error.
+  // Avoid an unhandled rejection. `finish` reports the error.
   callers.catch(() => undefined)
   async function finish(): Promise<void> {
     calling.abort()

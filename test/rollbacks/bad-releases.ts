@@ -1,4 +1,5 @@
-// A bad release stops at the first peer. These tests use real peers, the default schedule, and HTTP callers without a token.
+// Tests that the roll-out of a bad release stops at the first peer. They use real peers, the default schedule, and HTTP callers without a
+// token.
 // The tests of one service share a network, in which each release supersedes the failed ones before it.
 
 import { cp, mkdtemp, rm, symlink, writeFile } from 'node:fs/promises'
@@ -19,10 +20,10 @@ let moduleOf: (release: string) => Promise<string>
 /** The newest version of the network. */
 let version: number
 
-/** The main job has one test for a class, and one for a program. The long job has all tests. */
+/** Which CI job runs the tests. The main job (`slow`) runs one test for a class and one for a program. The long job runs all tests. */
 type Job = 'slow' | 'long'
 
-/** Declares the tests of a class at `size` peers. A trial that does not fail lasts for `stable`. */
+/** Declares the tests for bad releases of a class, in a network of `size` peers. A trial that does not fail lasts for `stable`. */
 export function describeBadClass(job: Job, size: number, stable: string): void {
   describe('a release of a class', () => {
     useNetwork('asClass', size)
@@ -77,7 +78,7 @@ export function describeBadClass(job: Job, size: number, stable: string): void {
       await (kind === 'timer' ? call(sender, 'shipLater', parcel) : call(sender, 'shipAt', canary.id, parcel))
       if (name === 'throws') {
         await canary.until('has counted the error', status => (progressOf(status)?.trial?.errors ?? 0) > 0)
-        // The retries of one call are too few for a quick verdict.
+        // Make more calls, because the retries of one call are too few to fail the trial quickly.
         for (let number = 0; number < 20; number++) await order(canary, number)
       }
       await expectStopped(
@@ -120,7 +121,7 @@ export function describeBadClass(job: Job, size: number, stable: string): void {
   })
 }
 
-/** Declares the tests of a program at `size` peers. A trial that does not fail lasts for `stable`. */
+/** Declares the tests for bad releases of a program, in a network of `size` peers. A trial that does not fail lasts for `stable`. */
 export function describeBadProgram(job: Job, size: number, stable: string): void {
   describe('a release of a program', () => {
     useNetwork('asProgram', size)
@@ -196,7 +197,7 @@ async function release(name: string, ...options: string[]): Promise<void> {
   expect(code, err).toBe(0)
 }
 
-/** Returns the name of the release that has answered, or undefined if the call has failed. */
+/** Places an order. Returns the name of the release that has handled it, or undefined if the call has failed. */
 async function order(peer: LocalPeer, number: number): Promise<unknown> {
   const response = await fetch(`${peer.httpUrl}/orders`, { method: 'POST', body: String(number) })
   const answer: unknown = await response.json()
@@ -205,7 +206,7 @@ async function order(peer: LocalPeer, number: number): Promise<unknown> {
 
 /**
  * Calls each peer five times a second. The returned function stops the calls, and returns how many have failed. It asserts that the first
- * release has answered all calls, except those to the canary.
+ * release has handled all calls, except those to the canary.
  */
 function startFrontEnds(): (canary?: LocalPeer) => Promise<number> {
   const over = new AbortController()
@@ -242,7 +243,7 @@ async function firstIn(phase: string): Promise<LocalPeer> {
   return peers[seen.findIndex(each => each?.phase === phase)]!
 }
 
-/** Asserts that the newest version fails at one peer, that the others pause, and that the first release answers. Returns that peer. */
+/** Asserts that the newest version fails at one peer, that the others pause, and that the first release still serves. Returns that peer. */
 async function expectStopped(phase: string, cause: RegExp, kind = cause): Promise<LocalPeer> {
   const canary = await firstIn(phase)
   expect(progressOf(await canary.status())?.reason).toMatch(cause)

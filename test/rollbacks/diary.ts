@@ -1,4 +1,4 @@
-// One real peer that runs the diary service, and an HTTP caller. Each test starts its own.
+// One real peer that runs the diary service, and an HTTP caller. Each test starts its own peer.
 
 import { mkdir, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
@@ -34,7 +34,7 @@ export async function instar(...words: string[]): Promise<string> {
   return out
 }
 
-/** Starts the program on an existing folder whose data names its own path. Returns that folder. */
+/** Starts the program on an existing folder whose data contains that folder's absolute path. Returns that folder. */
 export async function adoptDiary(files: Record<string, string> = {}): Promise<string> {
   const directory = await mkdtemp(join(tmpdir(), 'instar-'))
   onTestFinished(() => rm(directory, { recursive: true, force: true }))

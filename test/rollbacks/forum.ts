@@ -30,7 +30,7 @@ for (let i = 0; i < 20; i++) fs.writeFileSync('uploads/' + i + '.png', 'picture'
 /** Returns a script that runs these statements. */
 export const sql = (statements: string): string => `db.exec(${JSON.stringify(statements)})`
 
-/** Rebuilds a table while its foreign keys are on, which empties its child. */
+/** A script that rebuilds the table `posts` while foreign keys are on. The cascading delete then empties the table `comments`. */
 export const cascade = sql(`CREATE TABLE next (id INTEGER PRIMARY KEY, title, email);
   INSERT INTO next SELECT * FROM posts; DROP TABLE posts; ALTER TABLE next RENAME TO posts`)
 

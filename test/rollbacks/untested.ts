@@ -2,7 +2,7 @@ import type { LocalPeer } from '@instar/local-network'
 import { expect } from 'vitest'
 import { Author } from '../fixtures/releases.js'
 
-/** A program whose health check always passes, and that answers all other requests with this status. */
+/** Returns the source of a program whose health check always passes, and that responds to all other requests with this status. */
 const server = (status: number): string => `
 import { createServer } from 'node:http'
 createServer(({ url }, response) => response.writeHead(url === '/ready' ? 200 : ${status}).end())

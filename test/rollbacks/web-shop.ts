@@ -21,10 +21,10 @@ const flaws = [
   'lock-out'
 ]
 
-/** The session of the customer, which no log, status or file of a peer may contain. */
+/** The customer's session cookie, which no log, status or file of a peer may contain. */
 export const session = 'c2VjcmV0IHNlc3Npb24'
 
-/** Starts peers with the shop. The author has one release folder for each flaw. */
+/** Starts peers that run the shop. The author's folder has one release for each variant, most of which contain a bug. */
 export async function openShop(count = 1, ...words: string[]) {
   const files = flaws.flatMap(flaw => [[`${flaw}/main.mjs`, code] as const, [`${flaw}/flaw`, flaw] as const])
   const author = await Author.with(Object.fromEntries(files))
@@ -32,7 +32,7 @@ export async function openShop(count = 1, ...words: string[]) {
   return { author, peers }
 }
 
-/** Sends a request as the customer. Returns undefined for a right answer, and else describes it. */
+/** Sends a request as the customer. Returns undefined for a correct response, and otherwise a description of the wrong one. */
 export async function visit(peer: LocalPeer, request: string): Promise<string | undefined> {
   const [method = '', path = ''] = request.split(' ')
   const init = { method, headers: { cookie: `session=${session}` }, redirect: 'manual' } as const
@@ -52,7 +52,10 @@ export async function browse(peer: LocalPeer): Promise<void> {
   }
 }
 
-/** Sends 20 requests a second, of which 2 % are invoices and 2 % refunds. Returns a function that stops, and lists the wrong answers. */
+/**
+ * Sends 20 requests a second, of which 2 % are invoices and 2 % refunds. Returns a function that stops the requests, and lists the wrong
+ * responses.
+ */
 export function keepShopping(peer: LocalPeer): () => Promise<string[]> {
   const answers: Array<Promise<string | undefined>> = []
   const timer = setInterval(() => {

@@ -1,4 +1,5 @@
-// These tests run the real core and the real scheduler in simulated time. They check that the introduction and the upgrade follow one order.
+// These tests run the real core and the real scheduler in simulated time. They check that peers introduce a version and upgrade to it in
+// the same order.
 import { timeIn, type ClassUpgrade, type Phase, type Strategy, toReason } from '@instar/core'
 import { evaluate } from '@instar/scheduler'
 import { expect, it } from 'vitest'
@@ -13,10 +14,10 @@ const day = 24 * 60 * minute
 export const waves = { type: 'waves' } as const
 export const labelled: Strategy = { type: 'canary', stages: [{ labels: { ring: 'early' } }] }
 
-/** Peers that are about to learn of version 2, by default a twin. The last peer of the line has the label `ring=early`. */
+/** Simulated peers that are about to receive version 2, by default a twin upgrade. The last peer in the roll-out order has the label `ring=early`. */
 export class RollOut {
   readonly simulation: Simulation
-  /** The peers in the order of their places. */
+  /** The peers, in roll-out order. */
   readonly line: readonly SimulatedPeer[]
   readonly last: SimulatedPeer
 
@@ -52,7 +53,7 @@ export class RollOut {
     this.simulation.publish(second!.descriptor)
   }
 
-  /** Returns the places of the peers at which version 2 has ever had this phase. */
+  /** Returns the positions in `line` of the peers at which version 2 has ever had this phase. */
   reached(phase: Phase): number[] {
     const hasReached = ({ disk }: SimulatedPeer) =>
       disk.journal.some(each => each.type === 'phase' && each.version === 2 && each.phase === phase)
@@ -69,7 +70,7 @@ export class RollOut {
     this.simulation.run(() => isDue, ms)
   }
 
-  /** Checks the condition once a second. */
+  /** Advances simulated time until the condition holds, and checks it once a second. */
   until(isMet: () => boolean, limitMs = 30 * minute): void {
     for (let ms = 0; ms < limitMs && !isMet(); ms += 1000) this.pass(1000)
     expect(
@@ -98,7 +99,7 @@ export class RollOut {
     }
   }
 
-  /** Sends an operator's order to the first four peers of the line. */
+  /** Sends an operator's `hold` or `resume` to the first four peers in the roll-out order. */
   tellFour(word: 'hold' | 'resume'): void {
     for (const peer of this.line.slice(0, 4)) peer.input({ fact: 'operator', word })
   }

@@ -1,4 +1,5 @@
-// The author of the storm. It writes code, gives it to the real drafting of the commands, and answers their questions truthfully.
+// The simulated author in the storm. It generates code, passes it to the real planner of `release`, `promote` and `revert`, and answers the
+// planner's questions truthfully.
 import {
   belongsTo,
   classesAt,
@@ -51,12 +52,18 @@ import { minuteMs, type Code, type World } from './world.js'
 
 /** What the author changes in a release, and the options of the command. */
 export interface Change extends Pick<Code, 'flaw' | 'flawAt'> {
-  /** Whether a program gets a step, or a class a transform. Without channels, the contract of the class changes too. */
+  /**
+   * Whether the release adds a migration step to a program, or a transform to a class. In a network without channels, the contract of the
+   * class changes too.
+   */
   readonly migrates?: boolean
   readonly edit?: (typeof edits)[number] | undefined
-  /** Without channels: a further flag for a program, or a twin for a class. With channels: a new contract for a class. */
+  /**
+   * In a network without channels, adds a command-line flag to a program, or makes a class upgrade a twin. In a network with channels,
+   * gives a migrating class a new contract.
+   */
   readonly hasExtra?: boolean
-  /** Whether a class gets a further method, unless it migrates. */
+  /** Whether the release adds a method to a class. Ignored if `migrates` is set. */
   readonly extends?: boolean | undefined
   readonly back?: 'exact' | 'none' | undefined
   readonly schedule?: 'eager' | 'manual' | 'rolling' | undefined
@@ -64,13 +71,13 @@ export interface Change extends Pick<Code, 'flaw' | 'flawAt'> {
   readonly channel?: string | undefined
 }
 
-/** What the author adds when Instar asks for it. */
+/** The options that the author adds to a release when an error or a status suggests them. */
 export interface Advice extends RepairOptions {
-  /** Whether the author puts the deleted files of steps back. */
+  /** Whether the author restores the step files that it has deleted. */
   readonly hasAllFiles?: boolean
 }
 
-/** Code that is ready for a command. */
+/** The sources of a release, with a function that drafts the release from them. */
 interface Written {
   readonly sources: Sources
   readonly draft: (options: RepairOptions) => Promise<Draft>
@@ -85,12 +92,15 @@ export class Author {
   /** The versions whose halt came from `instar revert`. */
   readonly reverted = new Set<number>()
   #lastId = 0
-  /** The refusals that the last release or promotion has met, and the notes of its plan. */
+  /** The errors with which the planner rejected attempts of the last release or promotion. `hints` holds the hints of the accepted draft. */
   refusals: InstarError[] = []
   hints: readonly string[] = []
-  /** Called with each release, its author's command, and whether the author chose what it supersedes. */
+  /**
+   * Called for each release with its descriptor, the run command in the author's sources, and whether the author explicitly chose the
+   * versions that it supersedes.
+   */
   onRelease: ((published: Descriptor, run: readonly string[], isChosen: boolean) => void) | undefined
-  /** Changes what the command knows. Only a planted mistake does that. */
+  /** Alters the planner's view of the network. Only a test that plants a bug uses this to change anything. */
   distort: (knowledge: Knowledge) => Knowledge = knowledge => knowledge
 
   constructor(world: World, isProgram: boolean, hasChannels: boolean) {
@@ -112,7 +122,7 @@ export class Author {
     )
   }
 
-  /** Whether a peer has all documents. A release at another peer would fork the version. */
+  /** Whether the peer is up and has all signed documents. A release at a peer that lacks some would create a fork. */
   canWorkAt(peer: SimulatedPeer): boolean {
     const world = this.#world
     return (
@@ -141,7 +151,7 @@ export class Author {
     })
   }
 
-  /** Runs `instar revert`. Returns its error, if it has one. */
+  /** Runs `instar revert`. Returns its error message if it fails. */
   async revert(peer: SimulatedPeer, on: RevertData | undefined): Promise<string | undefined> {
     for (const channel of channelsToRevert(this.#world.log)) {
       const error = await this.#revertIn(channel, peer, on)
@@ -170,7 +180,7 @@ export class Author {
       if (result.outcome === 'done' && !this.reverted.has(version)) halt()
       if (result.outcome !== 'publish')
         return result.outcome === 'stays' ? `${result.error}. ${result.next}` : undefined
-      // An earlier revert has the same code, so its word still holds.
+      // A superseded version that was itself a revert has the same code. The data that it was declared to read is therefore still readable.
       const accepted = supersedes.filter(each => on === 'current' || world.log[each - 1]!.descriptor.reverts)
       const reads = this.#readBy([mainBase, ...accepted])
       world.sources.set(result.draft.descriptor.version, { ...world.sourcesAt(mainBase), reads })
@@ -225,7 +235,7 @@ export class Author {
     return this.distort({ log, status: this.#world.status(peer), published: { at } })
   }
 
-  /** Repeats a command with the options that its refusals ask for. */
+  /** Drafts and signs a release. After each rejection, retries with the options that the error suggests. */
   async #publish(
     peer: SimulatedPeer,
     advice: Advice,
@@ -257,7 +267,10 @@ export class Author {
     return this.refusals.at(-1)!.message
   }
 
-  /** Corrects the answers that are not true of this code. The author makes a program read any data, but gives a class a module. */
+  /**
+   * Corrects the suggested options where they would be false for these sources. The author can make a program read any data. For a class,
+   * it replaces a false `--reads` with an upgrade module (`--from`).
+   */
   #truthful(options: Advice, sources: Sources): Advice {
     if (this.#isProgram)
       return options.had === undefined
@@ -273,7 +286,7 @@ export class Author {
     )
   }
 
-  /** Returns the value of `--had`: the first name of each renamed step, or the version that had it as `--migrate`. */
+  /** Returns the value of `--had`. It maps each renamed step to its original name, or to the version that ran it as `--migrate`. */
   #earlierNames({ folder }: Sources): Record<string, string> {
     const names = folder.flatMap(({ id, name }) => {
       const [version, first] = [...this.#world.sources].find(([, each]) => each.needs.includes(id)) ?? []
@@ -299,7 +312,8 @@ export class Author {
     const base = merged([...(isAgain ? this.reverted : []), ...place.includes, ...lines.toReversed()].map(at))
     const settled = parents.flatMap(each => at(each).needs)
     const files = merged([...this.#world.sources.values(), base]).folder.filter(each => base.needs.includes(each.id))
-    // The code has the changes of all its channels, so the author answers that question by adding their files.
+    // The code already includes the changes of all its channels. So if the planner asks for `--reads` of a parent version, the author
+    // restores the step files.
     const hasAllFiles = options.hasAllFiles ?? options.reads?.some(each => parents.includes(each))
     const edit = hasAllFiles && change.edit === 'delete' ? undefined : change.edit
     const old = edited(hasAllFiles || isAgain ? { ...base, folder: files } : base, edit, id, settled)
@@ -318,7 +332,8 @@ export class Author {
     }
     const { format, added, folder } = sources
     const code = { id, format, added, folder, flaw: change.flaw, flawAt: change.flawAt }
-    // The transform of a repair also does what only superseded versions did, unless it starts from a contract that came later.
+    // The transform of a repair also makes the changes that only superseded versions have made. It omits those that its starting contract
+    // already includes.
     const ofContract = [...this.#world.sources.values()].find(each => each.format === base.format)!.needs
     const own = sources.needs.filter(each => change.migrates && ![...settled, ...ofContract].includes(each))
     const modules = [undefined, ...named].map(from => {
@@ -329,13 +344,13 @@ export class Author {
     return { sources, draft: given => draftRelease(modules, { ...this.terms(change), ...given }, knowledge) }
   }
 
-  /** Returns the steps that the data of these versions can have had. */
+  /** Returns the ids of the steps that may have run on the data of these versions. */
   #readBy(versions: readonly number[]): number[] {
     const all = this.#isProgram ? versions.map(each => this.#world.sourcesAt(each)) : []
     return [...new Set(all.flatMap(each => [...each.needs, ...each.reads]))]
   }
 
-  /** Returns what a transform must do to the state of `start`; see `Code.converts`. */
+  /** Returns the changes that a transform must make to the state of version `start`, in the format of `Code.converts`. */
   #lackedAt(start: number, { needs }: Sources): number[] {
     const had = this.#world.sourcesAt(start).needs
     return [
@@ -383,7 +398,10 @@ export class Author {
   }
 }
 
-/** B: a refusal lists all its questions at once. So its command line works, unless the author must fill in a gap. */
+/**
+ * Checks promise B: a rejection lists all its questions at once. So its suggested command line must work, unless it has a placeholder that
+ * the author must fill in.
+ */
 async function assertYesIsEnough({ draft }: Written, options: Advice, answers: readonly Advice[]): Promise<void> {
   if (answers.some(each => Object.keys(each).length === 0 || JSON.stringify(each).includes('<'))) return
   await draft(answers.reduce(withOptions, options)).catch((thrown: unknown) => {
@@ -391,7 +409,10 @@ async function assertYesIsEnough({ draft }: Written, options: Advice, answers: r
   })
 }
 
-/** Returns the first options that an error without questions names. */
+/**
+ * Extracts the first `--supersedes`, `--reads` and `--from` options that an error message suggests. It is used for errors without
+ * structured questions.
+ */
 function adviceIn(message: string): Advice {
   const [supersedes, reads] = [/--supersedes (\d+)/, /--reads (\d+)/].map(each => each.exec(message)?.[1])
   const [, from, hasModule] = /--from (\d+)(=?)/.exec(message) ?? []
@@ -402,7 +423,7 @@ function adviceIn(message: string): Advice {
   }
 }
 
-/** Adds options to a command line. A module or `--reads` replaces an earlier word on the same version. */
+/** Merges further options into a command line. A `--from` with a module, or a `--reads`, replaces an earlier option for the same version. */
 export function withOptions(given: Advice, more: Advice): Advice {
   const kept = (given.from ?? []).filter(each => each.entry !== undefined || !more.reads?.includes(each.version))
   const from = [...new Map([...kept, ...(more.from ?? [])].map(each => [JSON.stringify(each), each])).values()]
@@ -416,7 +437,7 @@ export function withOptions(given: Advice, more: Advice): Advice {
   }
 }
 
-/** A command may refuse the author. Any other exception is a fault of Instar. */
+/** Returns an `InstarError`, with which a command may reject the author's request. Rethrows any other exception, because it is a bug in Instar. */
 function toRefusal(thrown: unknown): InstarError {
   if (thrown instanceof InstarError) return thrown
   throw thrown

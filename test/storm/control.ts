@@ -1,4 +1,4 @@
-// Gives a simulated peer the real control API, so that a story can run an operator's commands and read the metrics.
+// Gives a simulated peer the real control API, so that a test can run an operator's commands and read the metrics.
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -18,8 +18,8 @@ import { stateOf, type World } from './world.js'
 const idleHost = { facades: [], calls: { running: 0, resent: 0 }, held: { calls: 0, total: 0 } }
 
 /**
- * Creates a controller for the status, the orders, the policy and the metrics of a peer. Ten seconds pass after each order. The controller
- * reads the real clock, so the durations in its explanations are wrong.
+ * Creates a controller for the status, the operator commands, the policy and the metrics of a peer. Ten simulated seconds pass after each
+ * command. The controller reads the real clock, so the durations in its explanations are wrong.
  *
  * @param isOwnOnly whether the peer is an ordinary member of a private network
  */
@@ -58,7 +58,10 @@ export function createController(world: World, at: number, isOwnOnly = false): P
   return new PeerController(init as unknown as PeerControllerInit)
 }
 
-/** Serves a peer's control API until the test ends. The result runs a command line there, with a terminal if it gets an `answer`. */
+/**
+ * Serves a peer's control API until the test ends. The returned function runs a command line against it, and simulates a terminal if
+ * `answer` is given.
+ */
 export async function startControl(world: World, at: number) {
   const dataDirectory = await mkdtemp(join(tmpdir(), 'instar-'))
   const server = new ControlServer({

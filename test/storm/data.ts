@@ -1,13 +1,13 @@
-// Follows what has really happened to the data of one peer. It never reads the record that Instar keeps.
+// Tracks which steps and transforms have really run on one peer's data. It never reads Instar's own record, so it is an independent check.
 import type { HostPlan, UpgradeStep } from '@instar/core'
 import type { Data, World } from './world.js'
 
-/** Returns the data after a return to the old state of a version. */
+/** Returns the data after the peer has restored the old state of a version. */
 export function restoredData(data: Data, version: number): Data {
   return movedTo(data, version, data.old[version]!)
 }
 
-/** Returns the data after a host has stored the state for a plan. `onFault` learns of each step that cannot work. */
+/** Returns the data after a host has switched to a plan. Calls `onFault` for each step that cannot work. */
 export function dataAfter(
   before: Data | undefined,
   { object: { version, program }, steps, rollBack }: HostPlan,
@@ -15,7 +15,7 @@ export function dataAfter(
   onFault: (words: string) => void
 ): Data {
   if (before === undefined) return { version, had: world.sourcesAt(version).needs, old: {} }
-  // A program that rolls back exactly keeps its files. A twin has a state of its own.
+  // With an exact rollback, a program keeps its current files. A twin returns to the separate state of its old version.
   if (version < before.version)
     return rollBack === 'exact' && program ? movedTo(before, version, before.had) : restoredData(before, version)
   return steps

@@ -1,4 +1,5 @@
-// Checks the promises of docs/internals/rules.md. The checks know what the world has really done, and do not ask the rules that they test.
+// Checks the seven promises (A to G) of docs/internals/rules.md. The checks use the simulation's own record of events, and not the code
+// that they test.
 import {
   canRun,
   reportsFailure,
@@ -21,14 +22,14 @@ import type { SimulatedPeer } from '../../packages/core/test/simulation.js'
 import { dataAfter } from './data.js'
 import { stateOf, type Observer, type World } from './world.js'
 
-/** A broken promise. */
+/** The error that reports a violation of one of the seven promises in docs/internals/rules.md. */
 export class Breach extends Error {
   constructor(promise: 'A' | 'B' | 'C' | 'D' | 'E' | 'F' | 'G', words: string) {
     super(`Promise ${promise} is broken: ${words}.`)
   }
 }
 
-/** What an operator has said at one peer. */
+/** The holds, approvals and policy that the operator of one peer has set. */
 export class Operator {
   readonly held = new Set<number>()
   holdsAll = false
@@ -46,7 +47,7 @@ export class Operator {
   }
 }
 
-/** A further mistake that a test plants, to show that the storm notices it. */
+/** A bug that a test plants in Instar's behaviour, to prove that the storm detects it. */
 export interface Mistake {
   readonly fact?: (fact: Fact, peer: SimulatedPeer) => Fact | undefined
   /** Changes what a switch does to the data. */
@@ -64,9 +65,9 @@ export class Promises implements Observer {
   readonly #troubled = new Set<number>()
   /** The versions that a peer has committed, or that the authors have resumed. */
   readonly #released = new Set<number>()
-  /** For each peer, the version whose trial has had enough calls to show their errors. */
+  /** For each peer, the version whose trial has reported failed calls. */
   readonly #sawErrors = new Map<SimulatedPeer, number>()
-  /** For each peer, the version that its replay has caught, and the version that it ran then. */
+  /** For each peer, the version that its replay has caught, and the version of the peer's state at that time. */
   readonly #caught = new Map<SimulatedPeer, string>()
   readonly #resumed = new Set<number>()
 
@@ -87,7 +88,7 @@ export class Promises implements Observer {
   effect(peer: SimulatedPeer, effect: Effect): void {
     if (effect.effect === 'switchHost') this.#plans.set(peer, this.#mistake.plan?.(effect.plan) ?? effect.plan)
     if (effect.effect === 'updateInstar' && effect.task.step === 'restart') this.#checkNo(peer, effect.task.version)
-    // A rollback needs the code of the trial that it ends.
+    // Exempt the running version, because a rollback needs the code of the trial that it ends.
     const loaded = versionsRunBy(effect).find(
       each => each !== peer.state.running && this.operators[peer.index]!.isUnanswered(each)
     )
@@ -110,7 +111,7 @@ export class Promises implements Observer {
     }
   }
 
-  /** A peer that is restored no longer knows what its replay has caught. */
+  /** Forgets what the peer's replay has caught, because a restore erases that result at the peer too. */
   restored(peer: SimulatedPeer): void {
     this.#caught.delete(peer)
   }
@@ -118,12 +119,12 @@ export class Promises implements Observer {
   resumed(version: number): void {
     this.#released.add(version)
     this.#resumed.add(version)
-    // A peer that has not heard of the resume still announces its failure.
+    // Clear the failure only if all peers are connected. A peer that has not received the resume still announces its failure.
     if (this.#world.peers.every(peer => this.#world.areConnected(peer, this.#world.peers[0]!) || peer.index === 0))
       this.#troubled.delete(version)
   }
 
-  /** A: a release has its author's command, and supersedes no version without a reason. */
+  /** Checks promise A: a release has the run command from its author's sources, and supersedes no version without a reason. */
   checkRelease({ classes, supersedes, version }: Descriptor, run: readonly string[], isChosen: boolean): void {
     for (const { program } of classes)
       if (program !== undefined && program.run.join() !== run.join())
@@ -149,7 +150,7 @@ export class Promises implements Observer {
     return this.status(peer).problemRecords
   }
 
-  /** C: the peer accepts each command that its status offers. This check reads the texts, as an operator does. */
+  /** Checks promise C: the peer accepts each command that its status suggests. This check reads the status texts, as an operator does. */
   #checkOffers(peer: SimulatedPeer, { problems, versions }: PeerStatus): void {
     const texts = versions.flatMap(({ version, reason = '', approval }) => [
       reason,
@@ -168,7 +169,7 @@ export class Promises implements Observer {
       }
   }
 
-  /** E and F: the status names the code that answers calls, and reports that its calls fail. */
+  /** Checks promises E and F: the status names the version that really serves calls, and reports a problem if all calls fail. */
   checkStatus(peer: SimulatedPeer): void {
     const { host, log, config, lineage } = peer.state
     if (!peer.isUp || lineage === undefined || host.status !== 'up' || host.switching !== undefined) return
@@ -220,7 +221,7 @@ export class Promises implements Observer {
     return this.operators[peer.index]!.approved.size > 0
   }
 
-  /** A: no step or transform runs twice, is skipped, or meets code that does not read it. */
+  /** Checks promise A: no step or transform runs twice or is skipped, and no code runs on data that it cannot read. */
   #checkData(peer: SimulatedPeer): void {
     const fail = (words: string): never => {
       throw new Breach('A', `peer ${peer.index} ${words}`)
@@ -235,7 +236,7 @@ export class Promises implements Observer {
       fail(`runs code on a step that it does not read: ${facts}`)
   }
 
-  /** D: a peer installs only the releases of its operator's channel, and those from which that channel has started. */
+  /** Checks promise D: a peer installs only the releases of its operator's channel, and the versions from before that channel's first release. */
   #checkChannel(peer: SimulatedPeer, version: number): void {
     const { channel } = this.operators[peer.index]!
     const offered = peer.state.log
@@ -270,7 +271,7 @@ export class Promises implements Observer {
       throw new Breach('E', `peer ${peer.index} installs version ${version}, which its replay has caught`)
     const hasWaves = ['waves', 'rolling'].includes(upgradeAt(log, lineage!, version)!.schedule.strategy.type)
     if (!hasWaves || this.#released.has(version) || this.#wasApproved(peer)) return
-    // Below eight peers, each wave has one peer.
+    // Check only networks with fewer than eight peers, because there each wave has exactly one peer.
     for (const { announcement, silentMonoMs } of roster.size < 7 ? roster.values() : [])
       if (
         silentMonoMs === undefined &&

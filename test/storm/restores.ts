@@ -1,11 +1,11 @@
-// The two ways in which an operator returns to older data.
+// The two ways in which an operator returns to older data: restoring an old state, and restoring a backup.
 import { carriedStops, whyNotRestored } from '@instar/core'
 import type { SimulatedPeer } from '../../packages/core/test/simulation.js'
 import { restoredData } from './data.js'
 import type { Operator } from './promises.js'
 import { stateOf, type Machine } from './world.js'
 
-/** Runs `instar peer restore` with an old state, and releases the hold that follows. Returns why that is not possible, if so. */
+/** Runs `instar peer restore` with an old state, and releases the hold that follows. Returns the reason if the restore is not possible. */
 export function restoreOldState(
   peer: SimulatedPeer,
   machine: Machine,
@@ -26,7 +26,10 @@ export function restoreOldState(
   return undefined
 }
 
-/** Copies the journal and the state. Returns a function that restores the copy. The signed documents and the local stops stay. */
+/**
+ * Backs up the journal and the state, and returns a function that restores the backup. The restore keeps the current signed documents and
+ * the operator's local stops, such as holds.
+ */
 export function backUp(peer: SimulatedPeer, machine: Machine, operator: Operator): () => void {
   const { journal, meta, walkedTo, futures, twins, old, records } = peer.disk
   const copy = structuredClone({ journal, meta, walkedTo, futures, twins, old, records })

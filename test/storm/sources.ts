@@ -1,4 +1,4 @@
-// What the author of the storm writes, and what a build makes of it. Each step or transform has the id of the release that added it.
+// The source code of the storm's simulated author, and the results of building it. Each step or transform has the id of the release that added it.
 import { sha256Hex, type Program } from '@instar/core'
 import type { BuiltClass, BuiltProgram } from '@instar/planner'
 import { defineContract, query } from '@instar/simulator-runtime'
@@ -12,9 +12,9 @@ export interface StepFile {
   readonly text: string
 }
 
-/** The author's files and command, and what the author knows about that code. */
+/** The author's files and run command, with the steps or transforms that this code expects and tolerates. */
 export interface Sources {
-  /** Names the contract of a class. */
+  /** Identifies the contract of a class. */
   readonly format: number
   /** The ids of the releases that have added a method to that contract. */
   readonly added?: readonly number[] | undefined
@@ -22,19 +22,19 @@ export interface Sources {
   readonly folder: readonly StepFile[]
   /** The steps or transforms that the code expects. */
   readonly needs: readonly number[]
-  /** The further ones that the author has accepted. */
+  /** Further steps or transforms whose resulting data the author has declared readable. */
   readonly reads: readonly number[]
 }
 
 /**
- * What the author can do to earlier steps. `delete` removes old files whose steps the code still needs. `drop` gives up the steps of a bad
- * release. `again` goes on from reverted sources.
+ * How the author can edit earlier steps. `delete` removes old files whose steps the code still needs. `drop` abandons the steps of a bad
+ * release. `again` continues from the sources of reverted releases.
  */
 export const edits = ['mend', 'rename', 'delete', 'drop', 'again'] as const
 
 export const className = 'Counter1'
 
-/** Merges branches. The last one wins a conflict. */
+/** Merges the sources of several branches. In a conflict, the last branch wins. */
 export function merged(branches: readonly Sources[]): Sources {
   const folder = new Map(branches.flatMap(each => each.folder).map(file => [file.id, file]))
   return {
@@ -44,7 +44,7 @@ export function merged(branches: readonly Sources[]): Sources {
   }
 }
 
-/** Edits the steps for the release `id`. @param settled the steps of the releases that it does not supersede */
+/** Edits the steps for the release `id`. @param settled the steps of the releases that this release does not supersede */
 export function edited(
   sources: Sources,
   edit: (typeof edits)[number] | undefined,

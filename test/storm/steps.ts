@@ -19,12 +19,12 @@ export type Step = { readonly at?: number; readonly thenMs?: number } & (
   | { readonly does: 'trouble'; readonly trouble: (typeof troubles)[number] | undefined }
 )
 
-/** The commands that name a version. */
+/** The commands of authors and operators that take a version number. */
 const orders = [
   ...(['halt', 'halt --unload', 'resume', 'resume', 'halt --local', 'resume --local'] as const),
   ...(['peer approve', 'peer approve --now', 'peer policy highest-version'] as const)
 ]
-/** What can happen to a peer or to the network. */
+/** The events that can happen to a peer or to the network. */
 const events = [
   'crash',
   'crash soon',
@@ -39,12 +39,12 @@ const events = [
   'fork'
 ] as const
 
-/** Whether a step is one of the `orders`. */
+/** Whether a step is a command that takes a version number, such as `halt` or `peer approve`. */
 export function isOrder(given: Step): given is Extract<Step, { readonly does: (typeof orders)[number] }> {
   return orders.some(each => each === given.does)
 }
 
-/** Whether a step leaves the machines healthy, and publishes only good code with a schedule that needs no person. */
+/** Whether a step leaves the machines healthy, and publishes only good code with a schedule that needs no manual approval. */
 export function isHarmless(given: Step): boolean {
   if (given.does === 'release') return given.change.flaw === undefined && given.change.schedule !== 'manual'
   if (given.does === 'promote' || given.does === 'peer policy channel') return true

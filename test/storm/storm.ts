@@ -1,4 +1,5 @@
-// The storm: releases, orders and faults in any order. Afterwards the faults end, and people do only what Instar advises.
+// The storm is a simulation that runs releases, commands and faults in random order. Afterwards the faults end, and the author and the
+// operators do only what Instar advises.
 import {
   canRun,
   obstacleToOrder,
@@ -20,7 +21,10 @@ import { minuteMs, stateOf, World } from './world.js'
 import { backUp, restoreOldState } from './restores.js'
 import { isHarmless, isOrder, type Scenario, type Step } from './steps.js'
 
-/** After this time without a change of phase, each wait with a timeout below the deadline has ended. */
+/**
+ * If no peer changes its phase for this long, the network is at a standstill. By then, every timeout that is shorter than the schedule's
+ * deadline has expired.
+ */
 const standstillMs = 62 * minuteMs
 
 const commands = {
@@ -35,7 +39,7 @@ export class Storm {
   readonly world: World
   readonly author: Author
   readonly promises: Promises
-  /** What people have done and read. */
+  /** The log of the commands that the author and the operators have run, and of their results. */
   readonly transcript: string[] = []
   readonly #scenario: Scenario
   /** The peers that are switched off. Other peers restart by themselves. */
@@ -136,7 +140,7 @@ export class Storm {
     return this.promises.problems(peer).flatMap(each => each.remedies ?? [])
   }
 
-  /** C: a peer accepts the remedy that it has offered, and its status then changes. */
+  /** Runs a suggested remedy, and checks promise C: the peer accepts the remedy, and its status then changes. */
   #take(peer: SimulatedPeer, { command, order, version }: Remedy): void {
     const look = () => {
       const { problems, versions } = this.promises.status(peer)
@@ -198,14 +202,14 @@ export class Storm {
     peer.killAt = () => effectsLeft-- === 0
   }
 
-  /** Runs a command of an author or an operator at a peer. Returns why it has no effect, if so. */
+  /** Runs a command of an author or an operator at a peer. Returns the reason if the command has no effect. */
   #order(peer: SimulatedPeer, command: string, version: number | undefined): string | undefined {
     const { world, promises } = this
     const operator = promises.operators[peer.index]!
     const isSigned = ['halt', 'halt --unload', 'resume', 'network resolve'].includes(command)
     if (!peer.isUp || (version ?? 0) > peer.state.log.length || (isSigned && !this.author.canWorkAt(peer)))
       return 'skipped'
-    // The command returns only when the journal has the order.
+    // Cancel a scheduled crash, because the real command returns only after the journal has recorded it.
     peer.killAt = undefined
     const give = (word: OperatorOrder): string | undefined => {
       const obstacle = obstacleToOrder(stateOf(peer), word, version)
@@ -262,7 +266,7 @@ export class Storm {
     return undefined
   }
 
-  /** Lets time pass, in which crashed peers restart. */
+  /** Advances simulated time. Crashed peers restart meanwhile. */
   #pass(durationMs: number, until: () => boolean = () => false): void {
     const { world } = this
     const downSince = new Set<SimulatedPeer>()
@@ -282,7 +286,7 @@ export class Storm {
     this.world.move([peer], 0)
   }
 
-  /** Waits until all peers have arrived, or until no peer has made progress for a long time. */
+  /** Waits until all peers have reached their newest version, or until no peer has made progress for a long time. */
   #settle(isEnough: () => boolean = () => false): void {
     const { peers, simulation } = this.world
     const seen = new Set<string>()
@@ -318,24 +322,27 @@ export class Storm {
     return isUpdated && (newest === 1 || waits || hasJoinedThere || peer.isCommittedAt(newest))
   }
 
-  /** G: good releases on healthy machines arrive by themselves. */
+  /** Checks promise G: on healthy machines, good releases reach all peers without manual action. */
   #expectNoPerson(): void {
     this.#settle()
     for (const peer of this.world.peers) {
-      // A peer that has changed its channel may have to wait for it.
+      // Ignore `passedBy`: a peer that has changed its channel may have to wait for a release of that channel.
       const problem = this.promises.problems(peer).find(each => each.code !== 'passedBy')?.text
       if (!this.#hasArrived(peer) || problem !== undefined)
         throw new Breach('G', `peer ${peer.index} needs a person: ${problem}`)
     }
   }
 
-  /** C: at a standstill, each peer waits for a person's choice or for other peers, or reports a problem. So does `release`. */
+  /**
+   * Checks promise C: at a standstill, each peer waits for a person's decision or for other peers, or reports a problem. `instar release`
+   * must also name that problem instead of waiting for ever.
+   */
   #checkWaits(): void {
     const { world, promises } = this
     for (const peer of world.peers) if (this.author.canWorkAt(peer)) promises.checkEnding(peer)
     const waiting = world.peers.filter(peer => {
       const { log, running, lineage } = peer.state
-      // A newcomer that reaches no member knows no version.
+      // A newcomer that cannot reach any member knows no version, so it waits for none.
       if (lineage === undefined && log.length === 0) return false
       const { channel } = promises.operators[peer.index]!
       const floor = peer.announced?.floor ?? Infinity
@@ -361,7 +368,7 @@ export class Storm {
         updateAt(world.log, world.log.length) === undefined &&
         getsVersion(world.log, { ...peer.state.lineage, running: peer.state.running }, world.log.length)
       const status = promises.status(peer)
-      // The command does not wait for an operator who has been asked.
+      // `instar release` does not wait for a peer whose operator has been asked for consent.
       const isAsked = allMembersOf(status).some(
         at => at.peer === peer.id && awaitsConsent(world.log, at, world.log.length)
       )
@@ -383,15 +390,15 @@ export class Storm {
     return operator.refuses(version) || (asks && !operator.approved.has(version))
   }
 
-  /** The deadline ends such a wait. */
+  /** Whether the peer waits for other peers. The schedule's deadline ends such a wait, so it is not a problem. */
   #waitsForPeers(peer: SimulatedPeer): boolean {
     const { walk, versions } = peer.state
-    // A switch through several versions waits for the schedule of each.
+    // A multi-version upgrade waits for the schedule of each of its versions.
     const steps = [...versions.values()].filter(({ version }) => walk && version > walk.from && version <= walk.to)
     return this.#nextOf(peer)?.wait?.kind === 'peers' || steps.some(each => each.schedule?.cause.kind === 'peers')
   }
 
-  /** Ends all faults. The operators take back what they have chosen. */
+  /** Ends all faults. The operators remove their holds and version limits, and turn `ask` off. */
   #heal(): void {
     const { world, promises } = this
     this.#say('The faults end.')
@@ -410,7 +417,10 @@ export class Storm {
     this.#pass(minuteMs)
   }
 
-  /** B: the author releases good code. People then follow the advice of `release` and of the status, until all peers run that code. */
+  /**
+   * Checks promise B: the author releases good code. The author and the operators then follow the advice of `release` and of the status,
+   * until all peers run that code.
+   */
   async #repair(): Promise<void> {
     const { world, author, promises } = this
     const peer = world.peers[this.#scenario.seed % world.peers.length]!
@@ -439,7 +449,10 @@ export class Storm {
     throw new Breach('B', 'the advice does not bring all peers to a good release')
   }
 
-  /** Gives the orders that the ending or the status of these peers names. If none is new, returns the options for a further release. */
+  /**
+   * Runs the commands that the final error of `release` or the status of these peers suggests. If all of them were already tried, returns
+   * the options for a further release.
+   */
   #follow(ending: Obstacle | undefined, behind: readonly SimulatedPeer[], tried: Set<string>): Advice | undefined {
     const { size } = tried
     const live = behind.filter(each => each.isUp)
@@ -464,7 +477,7 @@ export class Storm {
     }
     if (tried.size > size) return undefined
     const problems = live.flatMap(each => this.promises.problems(each))
-    // The words on a failed step are the output of the author's own program.
+    // Match the text for a failed step, because it is the output of the author's own program.
     const hasAllFiles = problems.some(
       ({ code, text }) => code === 'steps' || code === 'refused' || text.includes('a step fails')
     )
@@ -481,7 +494,7 @@ export class Storm {
   }
 }
 
-/** Returns the options for the release among some remedies. */
+/** Returns the release options, such as `--supersedes`, from the first remedy that suggests a further release. */
 function optionsOf({ remedies = [] }: { readonly remedies?: readonly Remedy[] | undefined }): Advice {
   const { supersedes, reads, from } = remedies.find(each => each.supersedes ?? each.from) ?? {}
   return {

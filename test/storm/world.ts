@@ -1,5 +1,5 @@
-// The world of the storm: machines, a network that can split, and code that behaves as its flaw says. The peers run the real core and the
-// real scheduler, and report the real status.
+// The simulated environment of the storm: machines, a network that can be partitioned, and releases with configurable defects. The peers
+// run the real core and the real scheduler, and report the real status.
 import {
   appendVersion,
   judgedVersionOf,
@@ -26,23 +26,23 @@ import type { Sources, StepFile } from './sources.js'
 export const minuteMs = 60_000
 
 /**
- * How code can be bad. `poison` converts a database that the release has not declared, so that earlier releases no longer start. With
- * `route`, one rare read fails, which a replay or a trial finds. With `step`, the step that the release adds fails.
+ * The defects that a release can have. `poison` converts a database that the release has not declared, so that earlier releases no longer
+ * start. With `route`, one rare read fails, which a replay or a trial finds. With `step`, the step that the release adds fails.
  */
 export const flaws = ['load', 'start', 'crash', 'errors', 'refusals', 'poison', 'route', 'step'] as const
 
 const rareRead = { kind: 'error', route: 'GET /private', words: 'answers with status 500', isCaught: true } as const
 
-/** A release as its author has written it. */
+/** The simulated code of a release: its contract, its steps and its defect. */
 export interface Code {
   readonly id: number
   readonly format: Sources['format']
   readonly added?: Sources['added']
   readonly folder?: readonly StepFile[]
-  /** The ids of the changes that its transform makes. A negative id takes a change back. */
+  /** The ids of the changes that its transform makes. A negative id undoes that change. */
   readonly converts?: readonly number[]
   readonly flaw?: (typeof flaws)[number] | undefined
-  /** The only peer at which the flaw shows. By default, it shows everywhere. */
+  /** The index of the only peer at which the defect appears. By default, it appears at all peers. */
   readonly flawAt?: number | undefined
 }
 
@@ -52,14 +52,14 @@ export const troubles = ['fullDisk', 'noDownload', 'noRehearsal', 'slowMigration
 /** A signed document. All peers get the documents in the same order. */
 type Document = Descriptor | Parameters<SimulatedPeer['trust']>[0]
 
-/** The ids of the steps or transforms that the current state and the old states have had. An id appears once for each run. */
+/** The ids of the steps or transforms that have run on the current state and on each old state. An id appears once for each run. */
 export interface Data {
   readonly version: number
   readonly had: readonly number[]
   readonly old: Readonly<Record<number, readonly number[]>>
 }
 
-/** What the world knows about a peer's machine. */
+/** The true state of a peer's simulated machine, such as its data, its faults and its side of a partition. */
 export class Machine {
   data: Data | undefined
   side = 0
@@ -70,22 +70,25 @@ export class Machine {
   documentsCount = 0
   /** The id of the newest release that has converted the undeclared database. */
   poisonedBy = 0
-  /** Whether callers have come since the peer started. */
+  /** Whether the peer has had calls since it started, and so has a sample of reads for a replay. */
   hasSample = false
-  /** Whether the rehearsal that began last finds the flaw `route`. */
+  /** Whether the most recent rehearsal detects the defect `route`. */
   catches = false
-  /** The calls that the running code has had. */
+  /** The count of calls to the running code, with the version, epoch and round to which it belongs. */
   calls = { version: 0, epoch: 0, round: 0, count: 0 }
 }
 
-/** Sees each input and each effect of each peer. */
+/** Observes each input and each effect of each peer. */
 export interface Observer {
-  /** Returns the input that the peer gets. Only a planted mistake changes it. */
+  /** Returns the input that the peer gets. Only a bug that a test has planted changes it. */
   input(peer: SimulatedPeer, fact: Fact): Fact | undefined
   effect(peer: SimulatedPeer, effect: Effect): void
 }
 
-/** The simulation runs the sources of the core, whose classes have other types than those of the built package. */
+/**
+ * Returns a peer's state as the built package's type. The cast is needed because the simulation runs the core's sources, whose classes have
+ * different types.
+ */
 export function stateOf(peer: SimulatedPeer): PeerState {
   return peer.state as unknown as PeerState
 }
@@ -150,7 +153,7 @@ export class World {
     return this.codes.get(program?.bundle ?? bundle)!
   }
 
-  /** Returns the flaw that the code of a host plan shows at a peer. */
+  /** Returns the defect that the code of a host plan shows at a peer. */
   flawOf(peer: SimulatedPeer, { object }: HostPlan): Code['flaw'] {
     const { flaw, flawAt = peer.index } = this.codeOf(object)
     return flawAt === peer.index ? flaw : undefined
@@ -170,7 +173,7 @@ export class World {
     return a !== b && a.isUp && b.isUp && this.machineOf(a).side === this.machineOf(b).side
   }
 
-  /** Gives a document to a peer that has all earlier ones. Gossip takes it from there. */
+  /** Publishes a document at a peer that has all earlier documents. Gossip then spreads it to the other peers. */
   sign(peer: SimulatedPeer, document: Document): void {
     this.documents.push(document)
     if ('classes' in document) this.log = appendVersion(this.log, document)
@@ -178,7 +181,7 @@ export class World {
     this.#gossip()
   }
 
-  /** Lets time pass. Every ten seconds, callers call the peers that are not idle. */
+  /** Advances simulated time. Every ten seconds, callers call the peers that are not idle. */
   pass(durationMs: number, until: () => boolean = () => false): void {
     const { simulation } = this
     const endMs = simulation.nowMs + durationMs
@@ -192,7 +195,7 @@ export class World {
     }
   }
 
-  /** Moves peers to another side of the network. Peers that meet again exchange all that they know. */
+  /** Moves peers to another side of a network partition. Peers that reconnect exchange their announcements and documents. */
   move(moved: readonly SimulatedPeer[], side: number): void {
     const before = this.peers.map(a => this.peers.map(b => this.areConnected(a, b)))
     for (const peer of moved) this.machineOf(peer).side = side
@@ -205,7 +208,7 @@ export class World {
     this.#gossip()
   }
 
-  /** Returns the status of a running peer, with all other peers. */
+  /** Returns the status of a running peer, including its entries for all other peers. */
   status(peer: SimulatedPeer): PeerStatus {
     const state = stateOf(peer)
     const connected = new Set(this.peers.filter(each => this.areConnected(peer, each)).map(each => each.id))
@@ -230,7 +233,7 @@ export class World {
     const isCutOff = (id: string) => this.peers.some(each => each.id === id && !this.areConnected(peer, each))
     peer.input = fact => {
       if (!peer.isUp || (fact.fact === 'synced' && isCutOff(fact.peer))) return
-      // The stored announcement of a peer that is out of reach comes with its silence.
+      // An announcement of an unreachable peer must be a stored one, so it arrives with that peer marked as silent.
       const isStored = fact.fact === 'announcement' && isCutOff(fact.announcement.peer)
       const heard = isStored ? { ...fact, silentMs: 0 } : this.#measured(peer, fact)
       const seen = this.observer === undefined ? heard : this.observer.input(peer, heard)
@@ -245,7 +248,7 @@ export class World {
         const isNew = this.flawOf(peer, effect.plan) === 'route' && this.flawOf(peer, peer.state.host.plan!) !== 'route'
         machine.catches = effect.replays === true && machine.hasSample && isNew
       }
-      // A waiting peer repeats its probe every few seconds, which would take most of the storm's time.
+      // Delay repeated probes. A waiting peer repeats its probe every few seconds, which would take most of the storm's run time.
       const isRepeated =
         effect.effect === 'probe' &&
         [...peer.state.versions.values()].some(({ probe }) => probe.effect === effect.id && probe.before !== undefined)
@@ -256,7 +259,7 @@ export class World {
       this.machineOf(peer).hasSample = false
       boot()
       this.#gossip()
-      // A newcomer waits for the peer that its operator has named.
+      // A newcomer that has not joined yet is waiting for the peer that its operator has named, so it syncs with this peer now.
       for (const other of this.peers)
         if (other.state.lineage === undefined && this.log.length > 0 && this.areConnected(other, peer))
           this.#meet(other, peer)
@@ -265,7 +268,7 @@ export class World {
     }
   }
 
-  /** Adds to an input what depends on the machine. */
+  /** Changes the outcome of a rehearsal according to the machine's fault, such as a slow migration. */
   #measured(peer: SimulatedPeer, fact: Fact): Fact {
     if (fact.fact !== 'done') return fact
     const { outcome } = fact
@@ -308,7 +311,7 @@ export class World {
     }
   }
 
-  /** Returns why the code of a plan does not start. */
+  /** Returns the failure if the code of a host plan cannot start at this peer, and otherwise undefined. */
   #start(peer: SimulatedPeer, plan: HostPlan) {
     const machine = this.machineOf(peer)
     const { id } = this.codeOf(plan.object)
@@ -335,7 +338,7 @@ export class World {
     } as const
   }
 
-  /** Lets the code of a peer crash or answer calls. */
+  /** Simulates one round of calls at a peer: its code either crashes, or reports health figures. */
   #call(peer: SimulatedPeer): void {
     const { host, epoch } = peer.state
     if (!peer.isUp || host.status !== 'up' || host.switching !== undefined) return
@@ -402,7 +405,7 @@ export class World {
     const machine = this.machineOf(peer)
     const missing = this.documents.slice(machine.documentsCount, count)
     machine.documentsCount += missing.length
-    // A real peer stores all documents of a sync, and applies the orders first.
+    // A real peer stores all documents of a sync, and applies orders such as halts before the new versions.
     for (const each of missing) if (!('classes' in each)) peer.trust(each)
     for (const descriptor of missing.filter(each => 'classes' in each)) {
       peer.disk.trusted.push(descriptor)

@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { decodeJournal } from '@instar/core'
 import type { LocalPeer } from '@instar/local-network'
 
-/** How long the other peers wait for a peer that is down (§1). The default is ten minutes. */
+/** Timing settings that shorten how long the other peers wait for a peer that is down (§1). The default wait is ten minutes. */
 export const timing = { introduceGraceMs: 1_000, lostAfterMs: 1500, lookEveryMs: 500 }
 export const deadlineMs = 60_000
 

@@ -2,7 +2,7 @@ import type { LocalPeer } from '@instar/local-network'
 import { expect } from 'vitest'
 import { Author, http } from '../fixtures/releases.js'
 
-/** A total with one contract and two layouts: it is stored under the key `a` or `b`. */
+/** The source of a class that keeps a running total. It has one contract and two layouts: the total is stored under the key `a` or `b`. */
 const total = `
 import { command, defineClass, defineContract, defineUpgrade, query } from '@instar/simulator-runtime'
 import * as z from 'zod'
@@ -29,7 +29,7 @@ export const move = more => defineUpgrade({
   ...more
 })`
 const module = (code: string): string => `import { move, total } from './total.ts'\nexport default ${code}`
-/** The releases of the total. */
+/** The author's files: one module for each release of the class `Total`. */
 export const files = {
   'total.ts': total,
   'first.ts': module(`total('a', 'first')`),
@@ -46,7 +46,7 @@ export const files = {
   )
 }
 
-/** Starts peers whose total is 150. `read` returns the release and the total of each. */
+/** Starts peers whose total is 150. `read` returns the release and the total of each peer. */
 export async function startTotals(count: number) {
   const author = await Author.with(files)
   const peers = await author.start('--class first.ts', count)

@@ -40,7 +40,7 @@ export async function expectRollback(faults?: string): Promise<void> {
   await peer.until('is on trial', phaseOf(2, 'trial'))
   await so.insertColor(7, 'red')
   await o.insert(8)
-  // The client repeats this call until its deadline, and then reports the error.
+  // The client retries this call until its deadline, and then reports the error.
   const insertThirteen = async (): Promise<unknown> =>
     (await callersOf(peer, 3000)).so.insertColor(13, 'green').catch((error: unknown) => error)
   const refused = Promise.all([insertThirteen(), insertThirteen()])

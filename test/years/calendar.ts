@@ -6,7 +6,7 @@ import { createFakedClock, type FakedClock } from '../faults/faked-clock.js'
 import { fixtureModule } from '../fixtures/modules.js'
 import { createNetwork } from '../fixtures/network.js'
 
-/** A network of counters whose peers and commands share one fake date. No peer has online keys, as in the README. */
+/** A network of the counter service, whose peers and commands share one fake date. No peer has online keys, as in the README. */
 export class Calendar {
   #patches = 0
 
@@ -45,7 +45,7 @@ export class Calendar {
     return peer
   }
 
-  /** Stops all peers, and starts these on another day. */
+  /** Stops all peers, sets the fake date to `day`, and starts the peers in `running`. */
   async goTo(day: number, running: readonly LocalPeer[] = this.network.peers): Promise<void> {
     await Promise.all(this.network.peers.map(peer => peer.stop()))
     await this.clock.setDays(day)

@@ -27,13 +27,13 @@ export function compareWithOtherBuild({ samples, caseOf = name => name, ...rest 
   })
 }
 
-/** Loads the build of a clone. */
+/** Loads the built code of a clone of Instar, by default of this clone. */
 export async function buildOf(clone = ownClone): Promise<Build> {
   const fixture = (name: string): string => join(clone, `packages/bench/dist/fixtures/${name}.js`)
   return { ...(await importFrom<typeof localNetwork>(clone, 'local-network/dist/index.js')), clone, fixture }
 }
 
-/** Returns one subject for this build, and one for the build of `--against`. */
+/** Returns the benchmark subjects to compare: one for this build of Instar, and one for the clone that `--against` names, if any. */
 export async function inEachBuild(name: string, against?: string): Promise<{ name: string; build: Build }[]> {
   const own = { name, build: await buildOf() }
   return against === undefined ? [own] : [own, { name: ofOtherBuild(name), build: await buildOf(against) }]

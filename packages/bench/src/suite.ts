@@ -24,7 +24,7 @@ export interface Suite {
   readonly summary: string
   /** The largest network that `--peers` may ask for (default: 50). */
   readonly peersMax?: number
-  /** Gives each metric a row of the table, instead of a column. */
+  /** If true, the result table has one row per metric, instead of one column per metric. */
   readonly hasManyMetrics?: boolean
   run(context: SuiteContext): Promise<void>
 }

@@ -26,7 +26,7 @@ export async function withReleaseFolder<T>(source: string, use: (folder: string)
 async function unpack(file: string, root: string): Promise<string> {
   const archive = extract()
   const reading = pipeline(createReadStream(file), createGunzip(), archive)
-  // The loop below gets the same error.
+  // Ignore the rejection here, because the loop below throws the same error.
   reading.catch(() => undefined)
   const links = new Map<string, Header>()
   let [count, bytes, listsRoot] = [0, 0, false]
@@ -40,7 +40,8 @@ async function unpack(file: string, root: string): Promise<string> {
     content.resume()
   }
   await reading
-  // Links come last, so that nothing is written through one. An entry below a link has already made a folder in the link's place.
+  // Create symbolic links last, so that no entry is written through one. If an entry's path leads through a link, a folder already exists
+  // there, and creating the link fails.
   for (const [at, { name, linkname }] of links) {
     try {
       symlinkSync(linkname, at)
@@ -49,7 +50,7 @@ async function unpack(file: string, root: string): Promise<string> {
       throw new Error(`an entry would be written through the link ${name}; use another archive`, { cause })
     }
   }
-  // Most archives wrap their files in a folder whose name changes with each release. Commands and deltas need paths that stay.
+  // Strip a single top-level folder. Most archives have one whose name changes with each release, but commands and deltas need stable paths.
   const [only, ...others] = readdirSync(root, { withFileTypes: true })
   return !listsRoot && only?.isDirectory() === true && others.length === 0 ? join(root, only.name) : root
 }

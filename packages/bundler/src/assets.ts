@@ -1,5 +1,5 @@
-// Packs the assets of a class into its bundle. Pages and compiled scripts name other files by pinned URLs, whose id is a hash of all
-// files. So the build first writes a placeholder, then hashes the files, and then replaces the placeholder.
+// Packs the assets of a class into its bundle. Pages and compiled scripts refer to other files by pinned URLs, which contain a hash of all
+// files. So the build first writes a placeholder for the hash, then hashes the files, and then replaces the placeholder.
 
 import { existsSync, readdirSync, readFileSync, realpathSync, statSync } from 'node:fs'
 import { dirname, join, relative, resolve, sep } from 'node:path'
@@ -23,17 +23,17 @@ import { isEnvironmentFile } from './program-files.js'
 import { projectFileCheck } from './project-files.js'
 import { extractOwnCode } from './source-map.js'
 
-/** Says where the assets of a module are. */
+/** The options for bundling a module's assets, such as the files of its web page. */
 export interface AssetsInit extends Omit<BuildBundleInit, 'outDir'> {
   /** The folder of the assets, relative to the folder of `entry`. */
   readonly folder: string
   /** The file that defines the class, relative to the same folder. Default: `entry`. */
   readonly definedIn?: string
-  /** Gets the path of each folder before the build lists it, even if the folder is missing. */
+  /** Called with the path of each folder before the build lists it, even if the folder is missing. */
   readonly onFolder?: (path: string) => void
 }
 
-/** Has the length of an id, so that source maps stay correct. */
+/** Stands in for the assets' id during the build. It has the same length as an id, so that source maps stay correct. */
 const placeholder = 'INSTAR_ASSETS_ID_000'
 const privateKey = /^-----BEGIN [A-Z ]*PRIVATE KEY-----\r?\n[\w+/]{40}/m
 
@@ -81,7 +81,7 @@ export async function withAssets({ entry, files }: BuiltBundle, init: AssetsInit
   }
 }
 
-/** Whether the text of a module mentions assets. Only an inspection gives the exact answer, but it costs a process. */
+/** Whether the source text of a module mentions assets. This is a cheap guess: the exact result requires loading the module in a separate process. */
 export function mayHaveAssets({ entry, files }: BuiltBundle): boolean {
   return /\bassets\b/.test(extractOwnCode(new TextDecoder().decode(files.get(entry))))
 }
@@ -95,7 +95,7 @@ async function buildAssets(root: string, init: AssetsInit) {
   )
   const sources = [...new Set(pages.flatMap(page => page.listSources(found)))]
   const compiled = await compilePageScripts({ ...init, root, sources, prefix })
-  // A segment of a video stream also ends in `.ts`, but it is binary.
+  // Drop script sources, but keep binary files, because the segments of a video stream also end in `.ts`.
   const files = new Map([...found].filter(([path, bytes]) => !isScriptSource(path) || bytes.includes(0)))
   for (const [path, bytes] of compiled) {
     if (files.has(path)) throw new Error(`${path.slice(1)} has the name of a compiled file; rename it`)

@@ -16,7 +16,7 @@ export interface BuildBundleInit {
   readonly outDir?: string
   /** Whether variables keep their names, and the source map has the author's folder and sources. Do not publish such a bundle. */
   readonly forDebugger?: boolean
-  /** Gets the path of each file before the compiler reads it, even if the build then fails. */
+  /** Called with the path of each file before the compiler reads it, even if the build then fails. */
   readonly onSource?: (path: string) => void
 }
 
@@ -164,7 +164,10 @@ function nativeRefused(source: string, path: string): InstarError {
   )
 }
 
-/** Returns the faulty lines of a failed build, each with a mark below the fault. Empty for other errors. */
+/**
+ * Returns the source lines that the compiler rejected, each followed by a line that marks the error's position. Returns an empty list for
+ * other errors.
+ */
 export function excerptsOf(thrown: unknown): string[] {
   return errorsOf(thrown)
     .slice(0, 5)

@@ -1,23 +1,23 @@
 import { chunkBytes } from '@instar/core'
 
-/** A path can begin in one chunk and end in the next. The search finds it if it has at most this length. */
+/** The overlap between two chunks of a file. A path that spans both chunks is found if it is no longer than this. */
 const seamBytes = 1024
 
 /**
- * Finds the files of a release that name the folder in which they were built, as the scripts of a conda environment do. Such a release
- * may run only on its author's machine, and from files that are not signed.
+ * Finds the files of a release that contain the absolute path of their build folder, as the scripts of a conda environment do. Such a
+ * release may work only on its author's machine, where it would use unsigned files.
  */
 export class BuildFolderSearch {
   readonly #folders: readonly string[]
   readonly #found = new Map<string, string>()
   readonly #interpreters = new Map<string, string>()
 
-  /** @param folders the absolute paths under which the release lies now */
+  /** @param folders the absolute paths of the release's current location */
   constructor(folders: readonly string[]) {
     this.#folders = [...new Set(folders)]
   }
 
-  /** Returns a function that must get the chunks of one file, in their order. */
+  /** Returns a function that scans one file. Call it with each chunk of the file, in order. */
   inFile(path: string): (chunk: Buffer) => void {
     let tail: Buffer | undefined
     return chunk => {
@@ -31,9 +31,9 @@ export class BuildFolderSearch {
     }
   }
 
-  /** Maps each such file to the folder that it names. @param paths all files and links of the release */
+  /** Maps each file that contains a build path to that path. @param paths all files and links of the release */
   result(paths: ReadonlySet<string>): ReadonlyMap<string, string> {
-    // A packed or moved release was built elsewhere. A script shows that place if the release contains the script's interpreter.
+    // A release that was packed or moved was built at another path. A script's `#!` line reveals that path if the interpreter is part of the release.
     for (const [path, interpreter] of this.#interpreters) {
       const names = interpreter.split('/')
       const depth = names.findIndex((_, i) => i < names.length - 1 && paths.has(names.slice(i).join('/')))
@@ -44,7 +44,7 @@ export class BuildFolderSearch {
   }
 }
 
-/** Matches only whole names, so `/app` is in neither `src/app` nor `/apple`. */
+/** Whether the bytes contain a folder's path. Only complete names match, so `/app` matches neither `src/app` nor `/apple`. */
 function containsPath(bytes: Buffer, folder: string): boolean {
   const isInName = (at: number): boolean => /[\w.-]/.test(String.fromCharCode(bytes[at] ?? 0))
   for (let at = bytes.indexOf(folder); at >= 0; at = bytes.indexOf(folder, at + 1))

@@ -1,12 +1,17 @@
-// Only a run would show which members of `ctx` a module uses, so the build searches its text. A false match makes an older peer wait for
-// its update, while a missed one would make calls fail there. So in the author's files, a name counts unless it belongs to `crypto`.
-// Installed packages use the same names for other things, so there a name counts only on a field named `ctx` or `context`.
+// Detects which members of `ctx` a module uses by searching its text, because an exact result would require running it. A false positive
+// only makes an older peer wait for an update of Instar, but a false negative makes calls fail on that peer. So in the author's files, any
+// use of a name counts, unless it is a member of `crypto`. Installed packages use the same names for other things, so there a name counts
+// only as a member of a field named `ctx` or `context`.
 
 import type { Capability } from '@instar/core'
 import type { ModuleFacts } from './module-facts.js'
 import { extractOwnCode } from './source-map.js'
 
-/** Adds the capabilities that a module needs from its `ctx` to `uses`, and fills in `queued`. @param code the built module */
+/**
+ * Searches a module's code for the `ctx` features that it needs, and adds them to `uses`. Also lists in `queued` the methods that it may
+ * call through `ctx.after`.
+ * @param code the built module
+ */
 export function withCapabilities(facts: ModuleFacts, code: string): ModuleFacts {
   const inFields = code.match(/\.\s*(?:ctx|context)\s*\.\s*\w+\(?/g) ?? []
   const searched = [withoutCrypto(extractOwnCode(code)), ...inFields].join('\n')
@@ -21,7 +26,10 @@ export function withCapabilities(facts: ModuleFacts, code: string): ModuleFacts 
   return { ...facts, ...(uses.size > 0 && { uses: [...uses].sort() }), ...(called.has('after') && { queued }) }
 }
 
-/** Removes each access to a member of the global `crypto`, or of an import from `node:crypto`. The compiler has renamed those imports. */
+/**
+ * Removes each access to a `random…` member of the global `crypto`, or of an import from `node:crypto`. It looks up the names of those
+ * imports, because the compiler has renamed them.
+ */
 function withoutCrypto(code: string): string {
   const imports = [...code.matchAll(/\bimport\b([^;"]*)from\s*"(?:node:)?crypto"/g)]
   const names = new Set(imports.flatMap(([, clause = '']) => clause.match(/[\w$]+/g) ?? []))

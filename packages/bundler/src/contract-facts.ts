@@ -14,7 +14,7 @@ export interface ContractFacts {
   readonly name: string
   /** The methods, sorted by name. */
   readonly methods: readonly MethodFacts[]
-  /** The types of the arguments and results. They are no part of the contract's hash. Absent for a contract with gRPC methods. */
+  /** The types of the arguments and results. They are not part of the contract's hash. Absent for a contract with gRPC methods. */
   readonly types?: ContractTypes
 }
 
@@ -60,9 +60,12 @@ export interface ContractComparison {
   readonly difference?: string
   /** Present if the newer contract only adds to the older one. Each phrase names one addition. */
   readonly additions?: readonly string[]
-  /** With `additions`: the commands that a peer may refuse before its switch. */
+  /** Present together with `additions`: the commands that a peer may refuse until it has switched to the newer version. */
   readonly refusable?: readonly string[]
-  /** The lines that list each difference which an extension does not allow, and the stubs of their converters. */
+  /**
+   * The lines of an error message. They list each difference that an extension does not allow, with a stub of the converter that the author
+   * must write.
+   */
   readonly unexplained?: readonly string[]
   /** The paths of the validators that cannot be inspected. The author must check by hand that they have not changed. */
   readonly uncompared: readonly string[]
@@ -79,7 +82,8 @@ export function compareContracts(before: ContractFacts, after: ContractFacts): C
     refusable = []
   } = (before.types && after.types && compareContractTypes(before.types, after.types)) ?? {}
   const uncompared = [...new Set(differences.filter(each => each.isUncertain).map(each => each.path))]
-  // A validator that cannot be inspected makes no new contract, but it does prevent an extension.
+  // A validator that cannot be inspected does not count as a difference. But if the contracts differ otherwise, it prevents treating the
+  // newer one as an extension.
   const [ofTypes] = [
     ...differences.filter(each => !each.isUncertain).map(({ path, what }) => `${path} ${what}`),
     ...additions.map(each => `it adds ${each}`)

@@ -1,7 +1,8 @@
-// Compares the descriptors of gRPC methods. The usual tool for that, `buf breaking`, is a native program that an install script fetches.
+// Compares the descriptors of gRPC methods. The usual tool, `buf breaking`, is not used, because it is a native program that an install
+// script downloads.
 //
 // A change is compatible only if it adds fields or values of an open enum, or removes one and reserves its number. Protobuf itself
-// tolerates more, but a caller would then read a default value, or cents in place of dollars, without any error.
+// tolerates more changes. But after those, a caller could read a default value, or cents in place of dollars, without any error.
 
 import type { GrpcDefinition, ProtoField, ProtoType } from '@instar/simulator-runtime'
 
@@ -14,7 +15,7 @@ export type GrpcFacts = Readonly<
   readonly types: Readonly<Record<string, ProtoType>>
 }
 
-/** Leaves out the functions of a method. */
+/** Converts the definition of a gRPC method into a serializable summary, without its functions. */
 export function grpcFacts({ request, response, types }: GrpcDefinition): GrpcFacts {
   return {
     request: { type: request.type, isStream: request.isStream },
@@ -54,7 +55,7 @@ export function changeOfMethod(
       if (change !== undefined) return `the ${noun} ${oldName}.${field.name} ${change}`
       if (isNested) pairs.add(`${field.type} ${now.type}`)
     }
-    // The callers of a still older version would send or read the former field under that number.
+    // Reusing a reserved number is incompatible. Callers of an even older version would still send or read the removed field under that number.
     const reused = next.fields.find(each => isReserved(each, old))
     if (reused !== undefined) return `the ${noun} ${newName}.${reused.name} has the reserved number ${reused.number}`
     const news = next.fields.filter(each => successorOf(each, old) === undefined)

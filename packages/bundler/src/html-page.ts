@@ -1,6 +1,7 @@
-// Ties a page to the files of its own release. Only the URL can do that, because all tabs of a browser share their cookies. So the page
-// loads each file by a pinned URL, and relative imports inherit its prefix. An import map pins the other imports: those with absolute
-// paths, and those of inline scripts. Without the map, such a module would also run twice, once under each URL.
+// Makes a page load only the files of its own release. The release must be named in the URL, because a cookie would be shared by all tabs
+// of a browser. So the page loads each file by a pinned URL, whose prefix identifies the release, and relative imports inherit that prefix.
+// An import map pins the other imports: those with absolute paths, and those of inline scripts. Without the map, such a module would also
+// run twice, once under each URL.
 
 import { unescape } from 'node:querystring'
 import { maybeParseJson, pinnedPrefix, toUrlPath } from '@instar/core'
@@ -18,10 +19,13 @@ interface Tag {
 type Edit = readonly [from: number, to: number, text: string]
 type Files = ReadonlyMap<string, unknown>
 
-/** Stands for the address of the peer, which the build does not know. */
+/** A placeholder for the peer's address, which is unknown at build time. */
 const origin = 'http://page.invalid'
 const tagsWithSource = new Set(['script', 'img', 'source', 'audio', 'video', 'track'])
-/** Other links keep their URLs. For example, the URL of a manifest identifies an installed application. */
+/**
+ * Matches the `rel` values of the `<link>` tags whose URLs are pinned to the release. Other links keep their URLs: for example, the URL of
+ * a manifest identifies an installed application.
+ */
 const loadingLink = /\b(stylesheet|modulepreload|preload|icon)\b/i
 
 /** An HTML file among the assets. */
@@ -44,7 +48,7 @@ export class HtmlPage {
     this.#base = URL.parse(this.#tags.find(tag => tag.name === 'base')?.attributes['href'] ?? '', own)?.href ?? own
   }
 
-  /** Returns the paths of the page's scripts that must be compiled. @throws Error if one is missing, or is no module */
+  /** Returns the paths of the page's scripts that must be compiled. @throws Error if one is missing, or is not loaded as a module */
   listSources(files: Files): string[] {
     return this.#tags.flatMap(({ name, attributes: { src, type } }) => {
       const path = unescape(this.#resolve(src)?.pathname ?? '')
@@ -64,7 +68,7 @@ export class HtmlPage {
       .reduceRight((text, [from, to, added]) => text.slice(0, from) + added + text.slice(to), this.#text)
   }
 
-  /** Returns undefined unless the reference leads to the peer. */
+  /** Resolves a URL in the page. Returns undefined if it points to another origin than the peer. */
   #resolve(reference: string | undefined): URL | undefined {
     const url = reference ? URL.parse(reference, this.#base) : null
     return url?.origin === origin ? url : undefined
@@ -83,7 +87,7 @@ export class HtmlPage {
     return [[from, to, styles + formatTag(name, { ...attributes, [key]: pinned + ending + url.search + url.hash })]]
   }
 
-  /** Adds an import map, or extends that of the page, because some browsers take only one. */
+  /** Adds an import map, or extends the page's existing one, because some browsers support only one per page. */
   #pinImports(prefix: string): Edit[] {
     const scripts = this.#tags.filter(tag => tag.name === 'script')
     if (scripts.length === 0 || this.#resolve('/') === undefined) return []
@@ -101,7 +105,10 @@ export class HtmlPage {
     return [[own.to, end, JSON.stringify(merged).replaceAll('<', '\\u003c')]]
   }
 
-  /** Pins the paths in a part of an import map. A key keeps its plain form too, because an absolute import still has that form. */
+  /**
+   * Adds the release's URL prefix to the paths in a part of an import map. Each key is also kept without the prefix, because absolute
+   * imports still use that form.
+   */
   #pinSpecifiers(value: unknown, prefix: string): unknown {
     if (typeof value === 'string')
       return (/^\.{0,2}\//.test(value) ? this.#resolve(value)?.href.replace(origin, prefix) : undefined) ?? value

@@ -15,7 +15,7 @@ async function inspect(): Promise<InspectReply> {
   }
 }
 
-/** Finds the assets of the new class. An upgrade's module can also contain the old class, whose assets do not count. */
+/** Finds the assets of the new class. An upgrade's module can also contain the old class, whose assets are ignored. */
 function locateAssets(definition: ClassDefinition | UpgradeDefinition): Pick<ModuleFacts, 'assets'> {
   const { assets } = definition.instar === 'class' ? definition : definition.to
   if (assets === undefined) return {}
@@ -38,7 +38,7 @@ const url = pathToFileURL(process.argv[2] ?? '').href
 const traceOf = traceSources(each => each === url)
 const attempts = lockDown()
 process.on('uncaughtException', thrown => process.send?.({ flaw: flawOf(thrown) }, () => process.exit(1)))
-// The process can start before the module is built.
+// Wait for the parent's message, because this process may be started before the module has been built.
 await new Promise(resolve => process.once('message', resolve))
 const reply = await inspect()
 // Exit explicitly. The module may have started timers that would keep the process alive.

@@ -13,7 +13,10 @@ const ownPackage = fileURLToPath(new URL('..', import.meta.url))
  */
 const childModule = fileURLToPath(new URL('../dist/bundled/inspect-child.js', import.meta.url))
 const heapMiB = 256
-/** This limit only ends a module that never loads. It must be far above the time that a sound module needs on a busy machine. */
+/**
+ * The default timeout for loading a module. It only has to stop a module that hangs, so it is far above the time that a correct module
+ * needs on a busy machine.
+ */
 const timeoutMsDefault = 120_000
 
 /**
@@ -27,14 +30,17 @@ export async function inspectModule(path: string, options: { readonly timeoutMs?
   return prepareInspection(path).run(options.timeoutMs)
 }
 
-/** A process that waits to inspect one module. Call at least one of its functions. */
+/** A child process that has been started in advance to inspect one module. Call `run` or `cancel`, or the process keeps waiting. */
 export interface Inspection {
   /** See {@link inspectModule}. Call it at most once. */
   readonly run: (timeoutMs?: number) => Promise<ModuleFacts>
   readonly cancel: () => void
 }
 
-/** Starts the process of {@link inspectModule} in advance, which takes longer than the inspection. Only the module's folder must exist. */
+/**
+ * Starts the process of {@link inspectModule} in advance, because starting it takes longer than the inspection. The module need not exist
+ * yet, but its folder must.
+ */
 export function prepareInspection(path: string): Inspection {
   const module = resolve(path)
   const answer: { reply?: InspectReply; late?: boolean } = {}
@@ -50,7 +56,7 @@ export function prepareInspection(path: string): Inspection {
   return { run, cancel }
 
   async function run(timeoutMs = timeoutMsDefault): Promise<ModuleFacts> {
-    // If the process has ended, `ended` says why.
+    // Ignore a failed send. If the process has already exited, `ended` gives the reason.
     child.process.send('inspect', () => undefined)
     const timer = setTimeout(() => {
       answer.late = true

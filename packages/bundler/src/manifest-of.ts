@@ -13,16 +13,16 @@ export function manifestOf(path: string, bytes: Uint8Array): Manifest {
 
 const pauseEveryMs = 20
 let pausedMs = 0
-/** All calls share this buffer. None of them waits between a read and the use of its bytes. */
+/** All calls share this buffer. That is safe, because no call awaits between reading a chunk and using its bytes. */
 const buffer = Buffer.allocUnsafeSlow(chunkBytes)
 
-/** Returns the size and the hashes of a file. Keeps only one chunk in memory, which `onChunk` must not keep. */
+/** Returns the size and the hashes of a file. Holds only one chunk in memory. Its buffer is reused, so `onChunk` must not retain it. */
 export async function hashFile(
   path: string,
   onChunk?: (chunk: Buffer) => void,
   knownSize?: number
 ): Promise<Pick<ManifestFile, 'bytes' | 'sha256' | 'chunks'>> {
-  // Synchronous calls are much faster for thousands of small files. The pauses let the process react to Ctrl-C.
+  // Synchronous calls are much faster for thousands of small files. Yielding to the event loop regularly lets the process react to Ctrl-C.
   const file = openSync(path, 'r')
   try {
     const size = knownSize ?? fstatSync(file).size

@@ -39,7 +39,7 @@ export interface ModuleFacts {
   readonly past?: SimulationModel
   /** Present if the simulation objects are derived: the commands that a peer may refuse before its switch. */
   readonly refusable?: readonly string[]
-  /** The methods of the contract that the code may call with `ctx.after`, according to its text. */
+  /** The methods of the contract that the code may call with `ctx.after`, as found by a text search of the code. */
   readonly queued?: readonly string[]
   readonly transform: TransformKind
   /**
@@ -62,15 +62,15 @@ export interface ModuleFacts {
   /** The data that the transform removes on purpose. */
   readonly drops?: readonly string[]
   /**
-   * Whether the new object can also answer calls to the old version (§6). True if the upgrade has no simulation objects and {@link
-   * compareContracts} finds no difference between the contracts.
+   * Whether the new object can also serve calls to the old version (§6). True if the upgrade has no simulation objects and
+   * {@link compareContracts} finds no difference between the contracts.
    */
   readonly compatible: boolean
   /** Forbidden operations that the module attempted while loading, such as reading a file. */
   readonly attempts?: readonly string[]
 }
 
-/** One entry of `calls`. `version` is present if the author has named one. */
+/** One contract that a class declares in its `calls` option. `version` is present if the author has specified one. */
 export interface CallFacts {
   readonly contract: ContractFacts
   readonly version?: number

@@ -15,7 +15,7 @@ interface PageScriptsInit extends Omit<BuildBundleInit, 'outDir'> {
 
 const copiedTypes = 'avif eot gif ico jpeg jpg otf png svg ttf wasm webp woff woff2'.split(' ')
 
-/** Whether a browser can run a script only after it is compiled. */
+/** Whether a path names a TypeScript or JSX file, which must be compiled before a browser can run it. */
 export function isScriptSource(path: string): boolean {
   return /\.([cm]?ts|[jt]sx)$/i.test(path)
 }
@@ -43,7 +43,7 @@ export async function compilePageScripts(init: PageScriptsInit): Promise<Map<str
     jsx: 'automatic',
     minify: !forDebugger,
     sourcemap: forDebugger && 'inline',
-    // At the end of a file, the licences would come with local paths.
+    // Keep licence comments inline. If the compiler collected them at the end of a file, it would add local paths.
     legalComments: 'inline',
     publicPath: init.prefix,
     chunkNames: 'chunk.[hash]',
@@ -57,7 +57,7 @@ export async function compilePageScripts(init: PageScriptsInit): Promise<Map<str
   return numberChunks(root, outputFiles)
 }
 
-/** In a page, `/logo.svg` is a URL, and not a file of the author's machine. */
+/** Leaves absolute paths such as `/logo.svg` unresolved. In a page they are URLs, not files on the author's machine. */
 const keepAbsoluteUrls: Plugin = {
   name: 'keep-absolute-urls',
   setup: each =>

@@ -24,7 +24,7 @@ export interface ProgramFiles extends Omit<Bundle, 'files'> {
   readonly source: string
   /** The paths that probably hold secrets: `.env` files, and files that only their owner can read while others can read the rest. */
   readonly privatePaths: readonly string[]
-  /** Maps each file that names the folder in which it was built to that folder. */
+  /** For each file that contains the absolute path of its build folder, that path. */
   readonly buildFolders: ReadonlyMap<string, string>
 }
 
@@ -37,7 +37,7 @@ const skippedNames = new Set(['.git', '__pycache__'])
 /** Matches `.env` and its variants such as `.env.local`, except templates and the files of installed packages. */
 const environmentFile = /^(?!(.*\/)?node_modules\/)(.*\/)?\.env(\.[^/]+)?(?<!\.(example|sample|template|dist))$/
 
-/** Whether a relative path probably names a file with the values of an environment. */
+/** Whether a relative path names a `.env` file or a variant of it, which probably contains secrets. */
 export function isEnvironmentFile(path: string): boolean {
   return environmentFile.test(path)
 }
@@ -67,10 +67,10 @@ export async function readProgramFiles(named: string, module?: string): Promise<
     const parsed = parseManifest(manifestBytes)
     if (parsed.verdict !== 'accept') throw new Error(parsed.detail)
     const paths = [...manifest.files, ...(manifest.links ?? [])].map(each => each.path)
-    // The folders of an archive have not kept their modes.
+    // Check the permissions of folders only if the source is a folder, because unpacking an archive does not preserve them.
     const isInPrivateFolder = privateFolderCheck(source)
     const isShut = (each: string) => ownerOnly.has(each) || (isFolder && isInPrivateFolder(each))
-    // Under a strict umask, all files are owner-only, and their modes say nothing.
+    // Under a strict umask, all files are owner-only. Their permissions then do not indicate which files are secret.
     const isOpen = ownerOnly.size < manifest.files.length || (module !== undefined && isReadByOthers(module))
     const privatePaths = paths.filter(each => isEnvironmentFile(each) || (isOpen && isShut(each)))
     const buildFolders = search.result(new Set(paths))

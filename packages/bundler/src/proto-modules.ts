@@ -12,14 +12,14 @@ import { foldersFrom, projectFileCheck } from './project-files.js'
 
 const firstWords = '// Instar writes this file'
 const require_ = () => createRequire(import.meta.url)
-/** Loads the library on first use. It thus stays out of the bundled command, which every peer runs. */
+/** Loads `protobufjs` on first use. This keeps the library out of the bundled `instar` command, which every peer runs. */
 const library = () => require_()('protobufjs') as typeof Protobuf
 
 /**
  * An esbuild plugin that keeps the module of each imported `.proto` file up to date.
  *
  * @param source absolute path of the author's module
- * @param onSource gets the path of each `.proto` file
+ * @param onSource is called with the path of each `.proto` file
  */
 export function protoModules(source: string, onSource?: (path: string) => void): Plugin {
   const admit = (path: string): string => {
@@ -37,7 +37,7 @@ export function protoModules(source: string, onSource?: (path: string) => void):
         const module = join(realpathSync(dirname(proto)), `${basename(proto)}.ts`)
         try {
           const before = existsSync(module) ? readFileSync(module, 'utf8') : firstWords
-          // The author has written this module by hand.
+          // Do not overwrite a module that lacks the generated header, because the author has written it by hand.
           if (!before.startsWith(firstWords)) return undefined
           const text = toModule(basename(proto), loadProto(proto, admit))
           if (text !== before) replace(module, text)
@@ -49,14 +49,17 @@ export function protoModules(source: string, onSource?: (path: string) => void):
   }
 }
 
-/** Two builds can run at the same time, and neither may read half a file. */
+/** Replaces a file atomically, so that a concurrent build never reads a partly written file. */
 function replace(path: string, text: string): void {
   const written = `${path}.${randomUUID()}`
   writeFileSync(written, text)
   renameSync(written, path)
 }
 
-/** An import is looked up in the folder of the importing file, in each folder above it, and among the files that the library brings. */
+/**
+ * Loads a `.proto` file with its imports. An import is looked up in the folder of the importing file, in each folder above it, and among
+ * the files that `protobufjs` ships.
+ */
 export function loadProto(path: string, admit: (path: string) => string): Protobuf.Root {
   const root = new (library().Root)()
   const ownFiles = dirname(require_().resolve('protobufjs/package.json'))
@@ -78,7 +81,10 @@ export function loadProto(path: string, admit: (path: string) => string): Protob
   }
 }
 
-/** Replaces each name of a type by its full name. The library also searches below a scope, and can so find another type than protoc. */
+/**
+ * Replaces each type name with its fully qualified name. Otherwise `protobufjs`, which also searches nested scopes, could resolve a name to
+ * a different type than protoc does.
+ */
 function qualifyNames(scope: Protobuf.Namespace): void {
   const { Field, Namespace, Service, Type } = library()
   for (const method of scope instanceof Service ? scope.methodsArray : [])
@@ -88,13 +94,13 @@ function qualifyNames(scope: Protobuf.Namespace): void {
     if (!(each instanceof Field)) continue
     if (each.resolvedType !== null) each.type = fullNameOf(each.type, scope)
     if (each.extend !== undefined) each.extend = fullNameOf(each.extend, scope)
-    // JSON has no infinity.
+    // Store an infinite or NaN default as a string, because JSON cannot represent it.
     const given: unknown = each.getOption('default')
     if (typeof given === 'number' && !Number.isFinite(given)) each.setOption('default', `${given}`)
   }
 }
 
-/** Searches from the innermost scope outwards. A name that protoc would not find stays as it is. */
+/** Resolves a type name as protoc does, from the innermost scope outwards. A name that is not found stays unchanged. */
 function fullNameOf(name: string, scope: Protobuf.Namespace | null): string {
   if (scope === null) return name
   let found: Protobuf.ReflectionObject | undefined = scope
@@ -147,18 +153,21 @@ function servicesIn({ nestedArray }: Protobuf.Namespace): Protobuf.Service[] {
 
 type NameOf = (object: Protobuf.ReflectionObject | null) => string
 
-/** Returns a function that gives each object its own name, or its full name with underscores if several have the same. */
+/**
+ * Returns a function that names each protobuf object in the generated code. It uses the short name, or the full name with underscores if
+ * the short name is ambiguous.
+ */
 function namesFor(all: readonly Protobuf.ReflectionObject[]): NameOf {
   return object => {
     const { name = '', fullName = '' } = object ?? {}
-    // A name in lower case could be a keyword.
+    // Use the short name only if it starts with a capital letter, because a lower-case name could be a TypeScript keyword.
     const isUsable = /^(?!Uint8Array$)[A-Z]/.test(name) && all.every(each => each === object || each.name !== name)
     return isUsable ? name : fullName.replaceAll('.', '_').replace(/^_(?=.*_)/, '')
   }
 }
 
 function declarationOf(type: Declared, nameOf: NameOf): string {
-  // An enum can also have a number that this version does not know.
+  // The type includes `number`, because a message can contain an enum value that this version does not know.
   if (!('fieldsArray' in type))
     return `export type ${nameOf(type)} = ${Object.keys(type.values)
       .map(each => `'${each}' | `)

@@ -25,7 +25,7 @@ export function toSourceMapComment(compiled: string, metafile: Metafile, debugge
     if (wasOwn) return [[at, index, line, column]]
     return isEnd ? [[at]] : []
   }
-  // Node misreads a segment without a source at the very end, so an empty line follows.
+  // Append an empty line, because Node misreads a map whose last segment has no source.
   const mappings = encode([...decode(whole.mappings).map(line => line.flatMap(keepOwn)), []])
   const forDebugger = debuggedFolder !== undefined && {
     sourceRoot: `${pathToFileURL(debuggedFolder).href}/`,
@@ -58,7 +58,7 @@ export function extractOwnCode(code: string): string {
   return own
 }
 
-/** Keeps the compiler from following the maps of compiled files, which another copy of the project may lack. */
+/** An esbuild plugin that ignores the source maps of already compiled input files, because another copy of the project may lack those maps. */
 export const withoutInputMaps: Plugin = {
   name: 'without-input-maps',
   setup: build =>
@@ -72,7 +72,7 @@ function isInstalled(path: string): boolean {
   return path.split(/[/\\]/).includes('node_modules')
 }
 
-/** Lists the module, and the files that it reaches without importing a package. */
+/** Lists the author's own files: the entry module, and the files that it imports directly or indirectly without going through a package. */
 function ownFiles({ inputs, outputs }: Metafile): string[] {
   const files = new Set(Object.values(outputs).flatMap(each => each.entryPoint ?? []))
   for (const file of files)

@@ -1,4 +1,5 @@
-// Pairs of `.proto` files. Each has the method `shop.S/M`, which takes and returns an `A`.
+// Test cases for compatibility checks: pairs of an old and a new `.proto` file. Each file has the method `shop.S/M`, which takes and
+// returns the message `A`.
 
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -9,8 +10,11 @@ import { onTestFinished } from 'vitest'
 import { loadProto } from '../src/proto-modules.js'
 
 /**
- * In `text`, `<<old|new>>` marks a change. `words` are those of Instar's refusal, or empty. `unlikeBuf` says why `buf breaking` with the rules
- * `WIRE` judges otherwise.
+ * One test case.
+ *
+ * - `text` is the body of both files. `<<old|new>>` marks a place where they differ.
+ * - `words` is a part of the message with which Instar rejects the change. It is empty if the change is compatible.
+ * - `unlikeBuf` explains why `buf breaking`, with its `WIRE` rules, gives the opposite result.
  */
 type Pair = readonly [syntax: 2 | 3 | 2023, text: string, words: string, unlikeBuf?: string]
 
@@ -84,7 +88,10 @@ export const pairs: readonly Pair[] = [
   ]
 ]
 
-/** Writes both files of a pair as `shop.proto`. Returns their folders, and their methods as the build reads them. */
+/**
+ * Writes the old and the new file of a pair as `shop.proto`, each in its own folder. For each file, returns the folder and the gRPC method
+ * as the bundler loads it.
+ */
 export function loadPair([syntax, text]: Pair) {
   const parent = mkdtempSync(join(tmpdir(), 'instar-pair-'))
   onTestFinished(() => rmSync(parent, { recursive: true }))

@@ -5,8 +5,8 @@ import type { SpecifiedArguments, SpecifiedAssumptions } from './specification.j
 /** Describes how clients call one contract. */
 export interface CallsInit<C extends Contract> {
   /**
-   * Makes the first calls of each history, such as a login. The random calls of all versions then use the values of these calls, such as a
-   * token. They also send the browser's cookies and other headers. The function must make the same calls each time.
+   * Makes the first calls of each history (generated test), such as a login. The random calls of all versions then reuse the values of
+   * these calls, such as a token. They also send the browser's cookies and other headers. The function must make the same calls each time.
    */
   readonly opening?: (service: StubOf<AtomicOf<C>>, browser: TestBrowser) => Promise<unknown>
   /** Functions that generate arguments. They also apply to later versions, until the arguments of their method change. */

@@ -14,7 +14,10 @@ import { describeModules, WorkerExaminer, type Specified } from './workers/worke
 
 /** Limits on the work of a check. A history is a generated sequence of calls and events, such as upgrades. */
 export interface CheckBudget {
-  /** The maximum number of histories (generated tests). With a network, three of four have several nodes. Default: 400. */
+  /**
+   * The maximum number of histories (generated tests). If the specifications define a network, three of every four histories run several
+   * nodes. Default: 400.
+   */
   readonly histories?: number
   /** After this many milliseconds, the check starts no further generated test. Default: 60,000. */
   readonly timeMs?: number
@@ -32,7 +35,7 @@ const rehearsals = 80
  */
 const rehearsalTimeShare = 0.2
 
-/** How often a failed history runs again, to see whether its failure repeats. */
+/** The maximum number of reruns of a failed history, which show whether its failure is reproducible. */
 const repeatsMax = 8
 
 /** The input of a check. */
@@ -68,10 +71,10 @@ export interface CheckUpgradeInit {
 
 /**
  * Searches for a sequence of calls and events in which an upgrade breaks a rule (R6–R10, R12, R13). It runs the real code, and compares the
- * answers with the specifications. An in-process check temporarily changes the time zone of this process.
+ * responses with the specifications. An in-process check temporarily changes the time zone of this process.
  *
- * @throws TypeError if the versions are not consecutive, if the arguments of a method cannot be generated, or if an opening call fails.
- * If aborted, throws the abort reason.
+ * @throws TypeError if the versions are not consecutive, if the arguments of a method cannot be generated, or if an opening call fails. If
+ *   aborted, throws the abort reason.
  */
 export async function checkUpgrade(init: CheckUpgradeInit): Promise<CheckReport> {
   assertNodeVersion(process.versions.node)
@@ -119,7 +122,7 @@ function unitsOf({ budget = {}, path }: CheckUpgradeInit, hasNetwork: boolean): 
   const histories = budget.histories ?? defaultBudget.histories
   const units = (kind: Unit['kind'], length: number) => Array.from({ length }, (_, number) => ({ kind, number }))
   const rehearsed = Math.min(rehearsals, 2 * histories) / (hasNetwork ? 4 : 1)
-  // The kinds take turns, so that each gets its share if the time runs out.
+  // Interleave single-node and network histories, so that both kinds get their share if the time runs out.
   const mixed = ({ number }: Unit): Unit =>
     number % 4 === 0 ? { kind: 'history', number: number / 4 } : { kind: 'network', number }
   return [
@@ -195,7 +198,10 @@ async function examineAll(init: CheckUpgradeInit, units: readonly Unit[], examin
   return { failed: failures.sort((a, b) => a.at - b.at)[0], counts, coverage, unrepeated }
 }
 
-/** A busy machine can fail a history once. A mistake that depends on chance may need several runs to show again. */
+/**
+ * Whether a failed test fails again in one of several reruns. A busy machine can cause a single spurious failure, and a bug that depends on
+ * chance may need several runs to reappear.
+ */
 async function failsAgain(examiner: Examiner, unit: Unit): Promise<boolean> {
   for (let run = 0; run < repeatsMax; run++) if ((await examiner.examine(unit)).failure !== undefined) return true
   return false
@@ -209,7 +215,10 @@ async function explain(failed: Failed): Promise<CheckFailure> {
   return { ...failure, transcript: `${failure.transcript}\n${note}` }
 }
 
-/** Foreign randomness can show as any kind of flaw, and can come from any library. But it always makes the runs of a history differ. */
+/**
+ * Whether each rerun of a failed test gives the same transcript. This detects randomness from outside `ctx.random`, which can come from any
+ * library and can look like any kind of violation.
+ */
 async function alwaysFailsAlike({ examiner, unit, failure }: Failed): Promise<boolean> {
   for (let run = 0; run < repeatsMax / 2; run++)
     if ((await examiner.examine(unit)).failure?.transcript !== failure.transcript) return false

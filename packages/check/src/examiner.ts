@@ -51,7 +51,7 @@ export interface Examiner {
 export interface ExaminerInit {
   readonly lineage: Lineage
   /**
-   * A second copy of the versions, used to predict the correct answers. If possible, it is loaded separately and shares no variables with
+   * A second copy of the versions, used to predict the correct responses. If possible, it is loaded separately and shares no variables with
    * the checked code.
    */
   readonly reference?: Lineage
@@ -65,13 +65,13 @@ export interface ExaminerInit {
 
 const shrinkMs = 10_000
 const networkShrinkMs = 30_000
-/** One in this many generated tests runs twice, to check that both runs give the same answers. */
+/** One in this many generated tests runs twice, to check that both runs give the same responses. */
 const twiceEvery = 8
 /** One in this many generated tests reloads the modules at each restart. Reloads are rare, because old copies stay in memory. */
 const reloadedEvery = 10
 /**
- * In the second half of this many histories, the node is the only member. Only then can the check judge a query that asks all members. The
- * number is prime, so that both halves get all kinds of histories.
+ * Histories cycle with this period, and in the second half of each cycle the node is the only member. Only then can the check verify a
+ * query that calls all members. The number is prime, so that both halves get all kinds of histories.
  */
 const membersPeriod = 13
 
@@ -79,7 +79,7 @@ export function pathOf({ kind, number }: Unit): string {
   return `${{ rehearsal: 's', history: '', network: 'n' }[kind]}${number}`
 }
 
-/** @throws TypeError if the text is not a path from a report */
+/** Returns the test that a `path` in a report identifies. @throws TypeError if the text is not such a path */
 export function unitOf(path: string): Unit {
   const [, kind, digits] = /^([sn]?)(\d+)$/.exec(path) ?? []
   if (digits === undefined) throw new TypeError(`${path} is not a path from a report.`)
@@ -93,8 +93,8 @@ export class LocalExaminer implements Examiner {
   #runs = 0
 
   /**
-   * Creates an examiner that runs generated tests in this process. @throws TypeError that names the methods whose arguments the author has
-   * to provide
+   * Creates a checker that runs generated tests in this process.
+   * @throws TypeError that names the methods whose arguments the author has to provide
    */
   constructor(init: ExaminerInit) {
     this.#init = init

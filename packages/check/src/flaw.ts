@@ -1,19 +1,19 @@
 /**
- * What a check can find:
+ * The kinds of violation that a check can find:
  *
  * - `specification`: the specification contradicts itself or the classes
- * - `type`: an answer breaks the contract (R6)
- * - `sequence`: an answer does not match the earlier calls (R7)
+ * - `type`: a response breaks the contract (R6)
+ * - `sequence`: a response does not match the earlier calls (R7)
  * - `disallow`: a call was refused, although it must be served (R8)
- * - `identity`: an event such as the upgrade changed an answer (R10)
+ * - `identity`: an event such as the upgrade changed a response (R10)
  * - `shadow`: a shadow method (`$m`) changed its state in one way, but returned calls with a different effect
  * - `simulation`: a simulation object failed and was withdrawn
  * - `transform`: a transform gives different results when it is repeated or interrupted
  * - `converter`: `up` or `down` of a derived upgrade throws, gives an invalid value, or does not restore an old value
  * - `erasure`: an old client erases a new field by writing back a record
- * - `retry`: a repeated command ran twice
+ * - `retry`: a retried command ran twice
  * - `interleaving`: a query saw the changes of an unfinished command
- * - `determinism`: the same generated test gave different answers in two runs
+ * - `determinism`: the same generated test gave different responses in two runs
  * - `answer`: in a network, a client's call breaks the author's property `answers`
  * - `rest`: a network at rest breaks the author's property `atRest`
  * - `load`: the code cannot be started

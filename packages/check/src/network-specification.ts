@@ -1,37 +1,43 @@
 import type { Contract, StubOf } from '@instar/simulator-runtime'
 import type { TestVersions } from '@instar/simulator-runtime/internal'
 
-/** Describes a network of several nodes: what its clients do, and what must hold. */
+/** Describes a test network of several nodes: the actions of its clients, and the properties that must hold. */
 export interface NetworkInit {
   /** The names of the nodes that run the checked class. A name is the node's `ctx.id`. */
   readonly nodes: readonly string[]
   /** Nodes of other classes by name, each with its versions. They upgrade and crash too. */
   readonly others?: Readonly<Record<string, TestVersions>>
-  /** The things that clients do. The check begins them at random times, so they overlap. A failed call ends its action. */
+  /** The clients' actions, by name. The check starts them at random times, so they overlap. An action ends when one of its calls fails. */
   readonly actions: Readonly<Record<string, (client: NetworkClient) => Promise<unknown>>>
-  /** Judges each call of a client when it ends. Returns `true`, or says what is wrong. */
+  /** Validates each call of a client when the call ends. Returns `true`, or a description of the problem. */
   readonly answers?: (call: ClientCall, history: NetworkHistory) => true | string
-  /** Judges all nodes after the faults have ended, the queued calls have arrived, and `restMs` has passed. Returns `true`, or says what is wrong. */
+  /**
+   * Validates all nodes after the faults have ended, the queued calls have arrived, and `restMs` has passed. Returns `true`, or a
+   * description of the problem.
+   */
   readonly atRest?: (nodes: readonly RestingNode[], history: NetworkHistory) => true | string | Promise<true | string>
-  /** The virtual time that the timers need to finish their work. Default: 15,000. */
+  /** The virtual time that the check waits before `atRest`, so that timers can finish their work. Default: 15,000. */
   readonly restMs?: number
-  /** How far the nodes' clocks differ at most, in some histories. Default: 0. */
+  /** The largest difference between the nodes' clocks. Only some histories use it. Default: 0. */
   readonly clockSkewMs?: number
-  /** The events that the service does not claim to survive. A history has at most one `join` or `remove`, and rests before a `remove`. */
+  /**
+   * The events that the check leaves out, because the service does not claim to survive them. A history has at most one `join` or `remove`.
+   * Before a `remove`, the check ends all faults and waits for running work.
+   */
   readonly without?: ReadonlyArray<'crash' | 'disconnect' | 'rollBack' | 'join' | 'remove'>
 }
 
-/** What an action can use. Take all random choices from here, so that a seed repeats them. */
+/** The client that an action receives. Make all random choices through it, so that the same seed reproduces them. */
 export interface NetworkClient {
-  /** One of three names. The nodes see it as `ctx.caller`. */
+  /** The client's name, one of three fixed names. The nodes see it as `ctx.caller`. */
   readonly name: string
-  /** A positive number that no other action of the history has. Put it into written values, to recognize them in answers. */
+  /** A positive number that no other action of the history has. Put it into written values, to recognize them in results. */
   readonly action: number
   /** The current members that run the checked class. */
   readonly nodes: readonly string[]
   /** Returns a random item. */
   readonly pick: <T>(items: readonly T[]) => T
-  /** Returns the methods of a node, by default a random one. The action ends if no such node is up and serves the contract. */
+  /** Returns a stub for calling a node, by default a random one. The action ends if no such node is up and serves the contract. */
   readonly at: <C extends Contract>(contract: C, node?: string) => StubOf<C>
 }
 
@@ -44,17 +50,23 @@ export interface ClientCall<Args = readonly unknown[], Result = unknown> {
   readonly startMs: number
   /** `Infinity` while the call runs. */
   readonly endMs: number
-  /** A `refused` call has had no effect. An `unknown` call still runs, or has failed and may have an effect, even later. */
+  /**
+   * `refused` means that the call had no effect. `unknown` means that the call is still running, or that it failed but may still take
+   * effect, even later.
+   */
   readonly outcome: 'ok' | 'refused' | 'unknown'
   /** Present if the outcome is `ok`. */
   readonly result?: Result
-  /** The nodes that were down, cut off, switching or without the called version during the call. All nodes count while the members change. */
+  /**
+   * The nodes that were down, disconnected or switching versions during the call, or did not serve the called version. While the membership
+   * changes, the set contains all nodes.
+   */
   readonly disturbed: ReadonlySet<string>
 }
 
 type CallOf<F> = F extends (...args: infer Args) => infer Result ? ClientCall<Args, Awaited<Result>> : never
 
-/** What has happened in a network so far. */
+/** The record of a test network's run so far, for use in `answers` and `atRest`. */
 export interface NetworkHistory {
   /** Returns the clients' calls of one method, in the order of their start. */
   readonly calls: <C extends Contract, M extends keyof StubOf<C>>(
@@ -63,16 +75,16 @@ export interface NetworkHistory {
   ) => ReadonlyArray<CallOf<StubOf<C>[M]>>
   /** Returns the last time at which a node ran a class with this contract, or `-Infinity`. */
   readonly lastRanMs: (contract: Contract) => number
-  /** How far the nodes' clocks are ahead of the network's clock at most, in this history. */
+  /** The largest amount by which a node's clock is ahead of the network's clock in this history. */
   readonly clockSkewMs: number
 }
 
-/** A node of the checked class, in a network at rest. */
+/** A node of the checked class, as `atRest` sees it after all faults have ended and all queued calls have arrived. */
 export interface RestingNode {
   readonly name: string
-  /** Whether the node answers calls of this contract. */
+  /** Whether the node serves calls of this contract. */
   readonly serves: (contract: Contract) => boolean
-  /** Returns the node's methods. `answers` judges these calls too, and an error that `atRest` does not catch fails the check. */
+  /** Returns a stub for calling the node. `answers` validates these calls too. An error that `atRest` does not catch fails the check. */
   readonly at: <C extends Contract>(contract: C) => StubOf<C>
 }
 

@@ -41,7 +41,7 @@ function shortened(text: string): string {
   return text.length > lengthMax ? `${text.slice(0, lengthMax)}…` : text
 }
 
-/** Like {@link show}, but with the whole text. */
+/** Like {@link formatValueShort}, but never truncates the text. */
 export function showWhole(value: unknown): string {
   if (value === undefined) return 'nothing'
   if (typeof value === 'bigint') return `${value}n`

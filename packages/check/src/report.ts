@@ -4,14 +4,14 @@ import type { Flaw } from './flaw.js'
 
 /** A mistake that a check has found, and how to reproduce it. */
 export interface CheckFailure extends Flaw {
-  /** The shortest known sequence of calls and events that shows the mistake, with all states and the first wrong answer. */
+  /** The shortest known sequence of calls and events that shows the mistake, with all states and the first wrong response. */
   readonly transcript: string
   readonly seed: number
   /** Together with the seed, this path identifies the generated test that revealed the mistake. */
   readonly path: string
 }
 
-/** How much a check has done. */
+/** The numbers of histories, calls and events that a check has run. */
 export interface CheckCounts {
   /** The number of generated sequences of calls and events that ran on the real code. */
   readonly histories: number
@@ -24,7 +24,7 @@ export interface CheckReport extends CheckCounts {
   /** False if the check found a mistake, or if its budget was too small to run any test. */
   readonly passed: boolean
   readonly failure?: CheckFailure
-  /** The first failure that did not come back when its history ran again. It does not fail the check. */
+  /** The first failure that could not be reproduced when its history ran again. It does not fail the check. */
   readonly unrepeated?: CheckFailure
   readonly seed: number
   /** Versions whose upgrade needs a specification and has none. Rules that require a specification were skipped for these versions. */
@@ -35,7 +35,7 @@ export interface CheckReport extends CheckCounts {
   readonly attempts: readonly string[]
 }
 
-/** The remedies for code that gives different results in two runs of a history. */
+/** The advice for an author whose code gives different results in two runs of the same history. */
 export const determinismAdvice =
   'Replace Math.random and the random functions of crypto with ctx.random(), ctx.randomBytes() or ctx.randomUUID(). Take the time from ctx.now(), and keep all data in ctx.state.'
 

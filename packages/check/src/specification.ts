@@ -100,7 +100,7 @@ export interface SpecificationInit<From extends Contract, To extends Contract, O
    * validators, because a published version cannot change.
    */
   readonly assume?: { readonly old?: SpecifiedAssumptions<From>; readonly new?: SpecifiedAssumptions<To> }
-  /** Makes the check also run several nodes. If several specifications have a network, the last one counts. */
+  /** Makes the check also run several nodes. If several specifications have a network, the check uses the last one. */
   readonly network?: NetworkSpecification
 }
 

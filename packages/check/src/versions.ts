@@ -20,7 +20,7 @@ import type { Specification } from './specification.js'
 
 export type Versions = TestVersions
 
-/** A class, with the ids that `ctx.members` lists in a history of one node. The first is the id of that node. */
+/** A class, with the ids that `ctx.members` lists in a single-node history. The first id is the node's own. */
 export type CheckedClass = ClassDefinition & { readonly members: readonly string[] }
 
 /** A derived upgrade or an extension. */
@@ -41,13 +41,19 @@ export interface Lineage {
   readonly calls: ReadonlyMap<number, CallsSpecification>
   /** The specifications of the upgrades, keyed by the version that each upgrade leads to. */
   readonly specifications: ReadonlyMap<number, Specification>
-  /** The derived upgrades and extensions, by version. Those with a specification are left out, because it replaces their rules. */
+  /**
+   * The derived upgrades and extensions, by version. An upgrade with a specification is left out, because the check then uses the
+   * specification instead.
+   */
   readonly derived: ReadonlyMap<number, DerivedStep>
   /** The versions that need a specification and have none. */
   readonly unspecified: readonly number[]
 }
 
-/** This id sorts after the node's own. So a class that takes the first member as its leader still accepts writes. */
+/**
+ * The id of the second member in a single-node history. It sorts after the node's own id, so a class that takes the first member as its
+ * leader still accepts writes.
+ */
 export const secondMemberId = 'sibling'
 
 /** Prepares versions and specifications for a check. @throws TypeError if a specification belongs to no upgrade */
@@ -82,7 +88,7 @@ export function lineageOf(
         each.instar === 'upgrade' &&
         !specifications.has(i + 1) &&
         areSameContracts(each.from, specification.from) &&
-        // A derived upgrade often has the same methods as the upgrade after it.
+        // For a derived upgrade, compare the types too, because it often has the same methods as the upgrade after it.
         (each.derivation === undefined ? areSameContracts : haveSameTypes)(each.to.contract, specification.to)
     )
     if (at === -1) {
@@ -100,7 +106,10 @@ export function lineageOf(
   return { versions, revisions, classes, network, calls, specifications, derived, unspecified }
 }
 
-/** A release would refuse this plain class, so the check prints the same list. `gapOf` reports other methods. */
+/**
+ * Throws if a plain class keeps the methods but changes their types. `instar release` would refuse it with the same list of differences.
+ * `gapOf` reports changed methods.
+ */
 function assertNoChangedTypes(old: Contract, next: Contract): void {
   const { differences } = compareContractTypes(describeContract(old), describeContract(next))
   if (areSameContracts(old, next) && differences.some(each => !each.isUncertain))
@@ -133,7 +142,7 @@ function findRevision(classes: Lineage['classes'], contract: Contract): number {
   )
 }
 
-/** Returns the same versions for a node that is the only member. A network of the author keeps its members. */
+/** Returns the same versions for a node that is the only member. If the author has defined a network, the members stay unchanged. */
 export function withoutSecondMember(lineage: Lineage): Lineage {
   if (lineage.network !== undefined) return lineage
   const classes = [...lineage.classes].map(([revision, each]) => [revision, { ...each, members: [standInId] }] as const)

@@ -4,12 +4,12 @@ import { type Io, keysDefault, keysDirectoryOf } from './io.js'
 import { parseDuration } from './options/values.js'
 import { createOutput } from './output/output.js'
 
-/** A command of `instar`. It adds the parts that most commands need to the class of Commander. */
+/** A command of `instar`. It extends Commander's command class with the options and checks that most commands need. */
 export class Command extends Commander {
   readonly io: Io
   /** The default of `--timeout` for this command. */
   defaultTimeout = '30s'
-  /** The global options that this command has no use for. */
+  /** The global options that have no effect on this command. */
   unusedGlobals: readonly string[] = []
   /** Advice for subcommands that do not exist, but that users are likely to try. */
   hints: ReadonlyMap<string, string> = new Map()
@@ -60,19 +60,23 @@ export class Command extends Commander {
     return this
   }
 
-  /** Refuses options that have no effect together with the option `mode`. */
+  /** Refuses the options in `flags` if the option `mode` is given, because they have no effect with it. */
   notWith(mode: string, flags: readonly string[]): this {
     this.#checks.push(() => this.refuse(this.#isGiven(mode) ? flags : [], `with ${mode}`))
     return this
   }
 
-  /** Refuses options that have no effect without the option `mode`. */
+  /** Refuses the options in `flags` unless the option `mode` is given, because they have no effect without it. */
   onlyWith(mode: string, flags: readonly string[]): this {
     this.#checks.push(() => this.refuse(this.#isGiven(mode) ? [] : flags, `without ${mode}`))
     return this
   }
 
-  /** Refuses options while the command runs. @param when for example `on a file` @throws InstarError BadInput if the user gave one */
+  /**
+   * Throws if the user gave any of these options. A handler calls it for options that turn out to have no effect.
+   * @param when the condition for the error message, for example `on a file`
+   * @throws InstarError BadInput
+   */
   refuse(flags: readonly string[], when: string): void {
     const flag = flags.find(each => this.#isGiven(each))
     if (flag !== undefined) throw new InstarError('BadInput', `${flag} has no effect ${when}: leave out ${flag}.`)
@@ -91,17 +95,17 @@ export class Command extends Commander {
     const visibleOptions = (): Option[] =>
       new Help().visibleOptions(this).filter(each => rankOf(each) < 0 || this.getOptionValue('all') === true)
     this.configureHelp({ ...this.configureHelp(), visibleOptions })
-    // Commander prints the headings in the order of their first options.
+    // Sort the options, because Commander prints each heading at the position of its first option.
     return Object.assign(this, { options: this.options.toSorted((a, b) => rankOf(a) - rankOf(b)) })
   }
 
-  /** Ends the help with these command lines. */
+  /** Appends these example command lines to the help. */
   examples(...lines: readonly string[]): this {
     const heading = lines.length === 1 ? 'Example:' : 'Examples:'
     return this.addHelpText('after', ['', heading, ...lines.map(line => `  $ ${line}`)].join('\n'))
   }
 
-  /** Sets what the command does. The handler gets an `Io` that follows `--json`, then the arguments, then all options. */
+  /** Sets the command's handler. Its parameters are an `Io` that respects `--json`, the positional arguments, and finally all options. */
   run(handler: (io: Io, ...given: never[]) => Promise<void>): this {
     return this.action(() => {
       this.refuse(this.unusedGlobals, 'on this command')

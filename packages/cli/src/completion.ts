@@ -1,7 +1,7 @@
 import type { Command, Option } from 'commander'
 
-// At each Tab, the shell runs `instar __complete` with the words up to the cursor, and offers the printed lines. If there are none, it
-// offers file names. The scripts know no commands, so an installed script stays right when Instar is updated.
+// Shell completion. At each Tab, the shell runs `instar __complete` with the arguments up to the cursor, and offers the printed lines. If
+// there are none, it offers file names. The scripts contain no command names, so an installed script still works after an update of Instar.
 
 /** The first argument with which a completion script calls `instar`. */
 export const completionRequest = '__complete'
@@ -30,7 +30,7 @@ export const completionScripts: ReadonlyMap<string, readonly string[]> = new Map
   })
 )
 
-/** Returns the commands, options or values that can complete the last of the words after `instar`. */
+/** Returns the subcommands, options or values that can complete the last argument. `words` are the arguments typed after `instar`. */
 export function completionsOf(program: Command, words: readonly string[]): readonly string[] {
   const last = words.at(-1) ?? ''
   let command = program

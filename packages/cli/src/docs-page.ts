@@ -27,6 +27,7 @@ export function toDocsPage(program: Command): string {
   ].join('\n')
 }
 
+/** Returns a command and all its subcommands, recursively. */
 export function commandsOf(command: Command): readonly Command[] {
   return [command, ...command.commands.flatMap(commandsOf)]
 }

@@ -50,7 +50,10 @@ export class SignaturesNeeded extends Error {
   readonly code = 'SignaturesNeeded'
 }
 
-/** Thrown after a command has printed its result, if that result is a problem or lacks the named effect. It exits with code 1. */
+/**
+ * Thrown after a command has printed its result, if that result shows a problem or the command did not achieve its effect. The command then
+ * exits with code 1.
+ */
 export class CheckFailed extends Error {
   override readonly name = 'CheckFailed'
   readonly code = 'CheckFailed'

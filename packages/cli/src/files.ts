@@ -22,10 +22,10 @@ export async function readInputFile(path: string, bytesMax = 64 * 1024): Promise
   }
 }
 
-/** Matches the end of an archive's name. */
+/** Matches the file extension of a gzipped tar archive. */
 export const archiveSuffix = /\.(tar\.gz|tgz)$/
 
-/** Whether a path names the files of a program rather than a module. */
+/** Whether a path is a folder or a tar archive. Such a path holds a program, whereas any other path is the module of a class. */
 export function isFolderOrArchive(path: string): boolean {
   return archiveSuffix.test(path) || isFolder(path)
 }

@@ -24,14 +24,20 @@ export interface ProcessIo {
   readonly readLine: () => Promise<string>
   /** Returns the bytes of standard input. */
   readonly input: () => AsyncIterable<Uint8Array> | Iterable<Uint8Array>
-  /** The unfiltered streams, for a command that passes them on. Absent if the command has no process of its own. */
+  /**
+   * The raw standard streams, for a command that pipes them to another process. Absent if the command runs inside another program, such as
+   * a test.
+   */
   readonly streams?: Pick<NodeJS.Process, 'stdin' | 'stdout' | 'stderr'>
   /** Calls the listener at each Ctrl-C or SIGTERM, until the returned function is called. */
   readonly onInterrupt: (listener: () => void) => () => void
-  /** Calls the listener for each key that the user presses, without Enter, until the returned function is called. Absent without an input. */
+  /**
+   * Calls the listener for each key that the user presses, without Enter, until the returned function is called. Absent if the command has
+   * no standard input, as in a test.
+   */
   readonly onKey?: (listener: (key: string) => void) => () => void
   readonly exit: (code: number) => void
-  /** Replaces this process with a shell script. Absent if the command has no process of its own. */
+  /** Replaces this process with a shell script. Absent if the command runs inside another program, such as a test. */
   readonly becomeScript?: (words: readonly string[], env: Readonly<Record<string, string>>) => void
 }
 
@@ -59,7 +65,7 @@ export interface Output {
   readonly names: PeerNames
   /** Prints human-readable text. Prints nothing with `--json`. */
   line: (text?: Lines) => void
-  /** Prints a result: with `--json` the object, otherwise the text. A result without a text is only for scripts. */
+  /** Prints a result: with `--json` the record, otherwise the text. If `text` is omitted, the result is printed only with `--json`. */
   result: (record: object, text?: () => Lines) => void
   style: (style: Style, text: string) => string
   /** Lays out a table without its empty columns. A table without rows has no lines. */
@@ -68,7 +74,7 @@ export interface Output {
 
 export const keysDefault = '.instar-keys'
 
-/** Returns the folder of the keys as the user would type it. */
+/** Returns the keystore folder from `--keys`, INSTAR_KEYS or the default. The path is not made absolute, so messages show it as the user typed it. */
 export function keysDirectoryOf(options: { readonly keys?: string }, io: Io): string {
   return options.keys ?? io.env['INSTAR_KEYS'] ?? keysDefault
 }

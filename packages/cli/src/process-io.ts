@@ -9,7 +9,7 @@ import { type Page, type ProcessIo, passphraseVariable } from './io.js'
 /** Longest line that a command reads from standard input. Tickets are much shorter. */
 const lineCharactersMax = 64 * 1024
 
-/** Shells use this exit code for a process whose output has lost its reader. */
+/** The exit code that shells report for a process that wrote to a closed pipe (SIGPIPE). */
 const brokenPipeExitCode = 141
 
 /** Creates the interface to the real process, and removes the passphrase of the keys from the environment of this process. */
@@ -18,9 +18,9 @@ export function createProcessIo(): ProcessIo {
   const env = { ...process.env }
   // Child processes and threads inherit the environment, and some of them run the code of upgrades. That code must not see the passphrase.
   Reflect.deleteProperty(process.env, passphraseVariable)
-  // The options from the launcher can contain an invitation.
+  // Remove the launcher's options too, because they can contain an invitation, which child processes must not see.
   Reflect.deleteProperty(process.env, 'INSTAR_OPTIONS')
-  // End as other commands do when their reader, such as `head`, has left.
+  // Exit quietly, like other Unix commands, when the reader of the output (such as `head`) has closed the pipe.
   process.stdout.on('error', error => {
     if (errorCodeOf(error) !== 'EPIPE') throw error
     process.exit(brokenPipeExitCode)
@@ -49,10 +49,13 @@ export function createProcessIo(): ProcessIo {
   }
 }
 
-/** The journal gives a line with this beginning the priority `warning`. */
+/** systemd's journal gives a line with this prefix the priority `warning`. */
 const warningMark = '<4>'
 
-/** systemd names the journal's socket by its device and inode, because a process whose output goes elsewhere inherits the variable too. */
+/**
+ * Whether standard error goes to systemd's journal. JOURNAL_STREAM holds the device and inode of the journal's socket. They must match,
+ * because a process with redirected output inherits the variable too.
+ */
 function isJournalStream(named: string | undefined): boolean {
   if (named === undefined) return false
   const { dev, ino } = fstatSync(2, { bigint: true })
@@ -61,7 +64,7 @@ function isJournalStream(named: string | undefined): boolean {
 
 function onKey(listener: (key: string) => void): () => void {
   const { stdin } = process
-  // The input fails when the terminal is closed. The signal SIGHUP reports that too.
+  // Ignore the error that standard input emits when the terminal is closed, because SIGHUP reports the same event.
   stdin.on('error', () => undefined)
   if (stdin.isTTY) stdin.setRawMode(true)
   const onKeypress = (key: string | undefined): void => {
@@ -80,7 +83,7 @@ function onKey(listener: (key: string) => void): () => void {
 const parentEveryMs = 500
 
 function onInterrupt(listener: () => void): () => void {
-  // The launcher passes each signal on as SIGUSR2. A signal to the whole process group thus arrives twice, but must count once.
+  // The launcher forwards each signal as SIGUSR2. A signal to the whole process group thus arrives twice, but must count once.
   const counts = { direct: 0, passed: 0 }
   const interrupt = (): void => {
     if (++counts.direct > counts.passed) listener()
@@ -139,7 +142,7 @@ async function askSecretAtTerminal(question: string): Promise<string> {
   // Discard what the line editor prints and keep no history. Otherwise the secret would be visible or stored.
   const output = new Writable({ write: (_, __, done) => done() })
   const terminal = createInterface({ input: process.stdin, output, terminal: true, historySize: 0 })
-  // The terminal has stopped echoing only now, and a script answers at once.
+  // Print the question only after echo is turned off. A script answers immediately, and its secret would otherwise be echoed.
   process.stderr.write(question)
   try {
     return await new Promise<string>((resolve, reject) => {

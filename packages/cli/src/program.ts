@@ -163,7 +163,8 @@ const { version } = createRequire(import.meta.url)('../package.json') as { versi
  * @param argv if given, only the invoked commands are loaded, which speeds up the start
  */
 export async function createProgram(io: Io, argv?: readonly string[]): Promise<Command> {
-  // These options end the program with code 0, so `instar halt --version 2` would seem to succeed.
+  // Refuse `--version` and `--completion` together with a command. These options exit with code 0, so `instar halt --version 2` would seem
+  // to succeed.
   const refuseWithCommand = (flag: string): void => {
     if (program.commands.some(each => argv?.includes(each.name()) === true))
       program.error(`error: ${flag} works only without a command: leave it out`)

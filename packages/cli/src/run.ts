@@ -57,7 +57,10 @@ function report(thrown: unknown, argv: readonly string[], io: Io): void {
   } else io.err(stackOf(thrown))
 }
 
-/** Lists the questions, and ends with the user's own command line and the answers. It hides a ticket, because build servers keep their logs. */
+/**
+ * Formats the questions that the user must answer before signing, followed by the user's command line with the answering options added. It
+ * redacts a ticket, because CI servers keep their logs.
+ */
 function questionsText({ questions, options, code }: OpenQuestions, argv: readonly string[]): Lines {
   const words = argv.map((word, i) => {
     if (argv[i - 1] === '--ticket' || word.startsWith('--ticket='))

@@ -23,28 +23,28 @@ export interface FakePeer extends PeerControl {
   readonly changes: Partial<PeerStatus>
   /** The peers that the schedule of version 2 waits for. */
   waitsFor: readonly string[]
-  /** If set, these peers close the health gate, which comes before the schedule. */
+  /** If set, the fake reports that the version has failed at these peers. They block the health gate, which is checked before the schedule. */
   failedPeers?: string[]
   readonly certificates: Uint8Array[]
   readonly emit: (event: ControlEvent) => void
   /** Documents that this peer lacks, and receives from connected peers when it catches up. */
   readonly ahead: Uint8Array[]
-  /** What connected peers answer when this peer asks for their newest documents. At first, no peer is connected. */
+  /** The responses of connected peers when this peer requests their newest documents. At first, no peer is connected. */
   readonly neighbours: NeighbourHeads[]
   readonly stuck: Garbage[]
   /** Whether the peer keeps running after a request to stop. */
   stays: boolean
   callFailure: Error | undefined
-  /** The results of each coming subscription. Its stream ends after them, as at a restart. */
+  /** One list of results for each future subscription. A subscription's stream ends after its last result, as it would when the peer restarts. */
   readonly watched: Array<Array<Pick<WatchedResult, 'result' | 'isReset' | 'id'> | Error>>
   readonly close: () => Promise<void>
 }
 
 /**
  * Starts the real control server in the given data directory, with a fake peer behind it. The fake verifies trust documents like a real
- * peer and stores bundles in memory. All its other answers are made-up test data.
+ * peer and stores bundles in memory. All its other responses are made-up test data.
  *
- * @param answer can change each answer of the control API
+ * @param answer can change each response of the control API
  */
 export async function startFakePeer(
   dataDirectory: string,
@@ -282,7 +282,7 @@ export async function startFakePeer(
     exec: () => Promise.reject(new Error('the fake has no program')),
     stop() {
       fake.asked.push('stop')
-      // A real process would end now, and its control server with it.
+      // A real peer would exit now, which would also stop its control server.
       if (!fake.stays) setImmediate(() => server.release())
     },
     subscribe(listener) {

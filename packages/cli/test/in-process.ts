@@ -5,9 +5,8 @@ export interface RanHere extends CapturedRun {
 }
 
 /**
- * Runs a command in this process, and records its questions.
- *
- * @param answer the answer to every question. If undefined, the command has no terminal
+ * Runs an `instar` command in this process, and records the prompts that it shows.
+ * @param answer the answer to every prompt. If undefined, the command runs without a terminal
  */
 export async function instarHere(cwd: string, args: readonly string[], answer?: string): Promise<RanHere> {
   const questions: string[] = []

@@ -10,7 +10,7 @@ export interface Ran {
   readonly err: string
 }
 
-/** Starts the real command in a folder. It has no terminal, so it prints no colours and asks no questions. */
+/** Starts the real `instar` command in a folder. The process has no terminal, so it prints no colours and shows no prompts. */
 export function startInstar(cwd: string, args: readonly string[], nodeArgs: readonly string[] = []): ChildProcess {
   return spawn(process.execPath, [...nodeArgs, bin, ...args], {
     cwd,

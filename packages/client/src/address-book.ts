@@ -7,10 +7,13 @@ const addressesPerPeerMax = 8
 /** A bounded store of peer addresses, learned from tickets and from other peers. Addresses are unverified until the client connects. */
 export class AddressBook {
   readonly #book = new Map<string, string[]>()
-  /** The peers that calls have named, with the addresses from the caller or from a lookup. A full book must not keep them out. */
+  /**
+   * The peers that calls have targeted, with their addresses from the caller or from a lookup. They are stored apart, so that they stay
+   * reachable when the main map is full.
+   */
   readonly #named = new Map<string, readonly string[]>()
   readonly #members = new Set<string>()
-  /** The peers that each member has last named as revoked. */
+  /** For each member, the peers that it last reported as revoked. */
   readonly #reports = new Map<string, readonly string[]>()
   #revoked = new Set<string>()
 
@@ -29,20 +32,20 @@ export class AddressBook {
     return peer
   }
 
-  /** Records that a call names a peer, and adds those of the addresses that are the peer's. */
+  /** Records a peer as the target of a call, and stores those addresses that end in its peer id. */
   name(peer: string, addresses: readonly string[]): void {
     const all = new Set([...addresses.filter(each => peerOf(each) === peer), ...(this.#named.get(peer) ?? [])])
     setNewest(this.#named, peer, [...all].slice(0, addressesPerPeerMax), namedMax)
   }
 
-  /** Records that the ticket or a member has named this known peer as a member. */
+  /** Marks a peer as a member, because the ticket or another member lists it. Ignores a peer that was never added by its address. */
   admit(peer: string): void {
     if (this.#book.has(peer)) this.#members.add(peer)
   }
 
   /**
-   * Records which peers a member names as revoked. A client cannot verify that, and a revoked peer may accuse the others in return. So a
-   * peer counts as revoked only if most of the other connected members name it.
+   * Records the peers that a member reports as revoked. A client cannot verify the report, and a revoked peer may report the others in
+   * return. So a peer counts as revoked only if most of the other connected members report it.
    */
   report(from: string, revoked: readonly string[], isConnected: (peer: string) => boolean): void {
     if (!this.#members.has(from)) return

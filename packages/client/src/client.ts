@@ -84,7 +84,7 @@ export interface KnownPeer {
   readonly peer: string
   readonly addresses: readonly string[]
   readonly connected: boolean
-  /** Whether the ticket or a member has named the peer as a member, and the other members do not report it as revoked. */
+  /** Whether the ticket or a member lists the peer as a member, and the other members do not report it as revoked. */
   readonly isMember: boolean
   /** The peer's latest handshake message, if the client is connected to the peer. */
   readonly hello?: Hello
@@ -92,11 +92,11 @@ export interface KnownPeer {
 
 const connectionsMax = 32
 const guessesMax = 4
-/** The time limit of a lookup, and the pause before the next one for the same peer. */
+/** The timeout of an address lookup, and the delay before the next lookup of the same peer. */
 const lookups = { timeoutMs: 8000, pauseMs: 1000 }
 
 /**
- * Connects to a network and resolves when the first peer has answered. The client then connects to all known peers, up to 32.
+ * Connects to a network and resolves when the first peer has responded. The client then connects to all known peers, up to 32.
  *
  * @throws InstarError BadTicket, BadInput, WrongNetwork, Unreachable, NodeTooOld
  */
@@ -123,7 +123,7 @@ export class Client {
     openSession
   }
   readonly #caller = new Caller(this.#callerInit)
-  /** Lookups do not count among the user's calls. */
+  /** Sends address lookups. It is a separate caller, so that lookups do not appear in `counters`. */
   readonly #locator = new Caller(this.#callerInit)
   readonly #watcher = new Watcher(this.#callerInit)
   readonly #reconnecting: NodeJS.Timeout
@@ -254,7 +254,7 @@ export class Client {
     const addresses = [...this.#book.of(peer), ...this.#throughRelays(peer)]
     if (addresses.length === 0) throw new InstarError('Unreachable', `no address of ${peer} is known`)
     const { transport } = await this.#dialler.open(addresses, signal).catch((thrown: unknown) => {
-      // The peer may have moved. The retry uses the result.
+      // The peer may have moved, so look up its addresses in the background. The next retry uses them.
       if (this.#book.isNamed(peer)) void this.#maybeLocate(peer)
       throw thrown
     })
@@ -288,14 +288,20 @@ export class Client {
     setTimeout(() => this.#locating.delete(peer), lookups.pauseMs).unref()
   }
 
-  /** Guesses addresses of a peer from the relays that other peers use. A hello cannot list all peers, and a peer can change its relays. */
+  /**
+   * Guesses a peer's addresses from the relays that other peers use. This is needed because a handshake message cannot list all peers, and
+   * a peer can change its relays.
+   */
   #throughRelays(peer: string): string[] {
     const relays = this.#book.peers.flatMap(each => this.#book.of(each)).flatMap(each => relayAddressOf(each) ?? [])
     const others = [...new Set(relays)].filter(relay => !relay.endsWith(peer))
     return others.slice(0, guessesMax).map(relay => relayedAddress(relay, peer))
   }
 
-  /** Anyone can connect to a peer and claim to serve a class. So the client believes only members about other peers. */
+  /**
+   * Records what a handshake message reports about other peers. Only members are trusted for this, because any stranger can connect to a
+   * peer and claim to serve a class.
+   */
   #learn(from: string, { addresses = [], strangers = [], revoked = [] }: Hello): void {
     this.#book.report(from, revoked, peer => this.#pool.peek(peer) !== undefined)
     if (!this.#book.isMember(from)) return
@@ -367,7 +373,7 @@ export class Client {
       .map(peer => ({ peer, hello: this.#pool.peek(peer)?.hello }))
     const ofClass = all.filter(each => each.hello?.class === undefined || each.hello.class === className)
     const able = use === 'watch' ? ofClass.filter(each => offersSubscriptions(each.hello)) : ofClass
-    // If all peers are too old, the attempt at one of them gives the reason.
+    // If no peer supports subscriptions, try the peers anyway. The failed attempt then gives the caller the reason.
     const fitting = able.length > 0 ? able : ofClass
     const serving = fitting.filter(
       ({ hello }) => hello?.served !== undefined && hello.served[0] <= version && version <= hello.served[1]

@@ -5,9 +5,9 @@ import type { Dialler } from './dialler.js'
 
 /** The network to connect to, and settings of the client. Give either `ticket`, or `network` and `addresses`. */
 export interface ConnectOptions {
-  /** A ticket that `instar service token create --ticket` or `instar ticket` printed. */
+  /** A connection string from `instar service token create --ticket`, or a ticket from `instar ticket`. */
   readonly ticket?: string
-  /** The secret of a token. Default: the token in the ticket. Without a token, only public peers answer calls. */
+  /** The secret of a token. Default: the token in the connection string. Without a token, only public peers accept calls. */
   readonly token?: string
   readonly network?: string
   /** Addresses of peers to connect to, as multiaddrs that end in `/p2p/<peer id>`. */
@@ -25,7 +25,7 @@ export interface ConnectOptions {
 
 /** The client's timeouts, in milliseconds. */
 export interface ClientTimeouts {
-  /** How long `connect` waits for the first peer to answer. Default 10 s. */
+  /** How long `connect` waits for the first peer to respond. Default 10 s. */
   readonly connectMs: number
   /** Default deadline of a call, including retries. Default 10 s. */
   readonly callMs: number

@@ -53,7 +53,10 @@ export async function createDialler(identity: PrivateKey | undefined): Promise<D
   }
 }
 
-/** Closes the connections to dead relays, because the peers behind them may be reachable through another relay. */
+/**
+ * Pings the connected relays, and closes the connections to those that do not respond. The peers behind such a relay may be reachable
+ * through another one.
+ */
 function pingRelays(node: Libp2p): void {
   for (const connection of node.getConnections())
     if (connection.streams.some(({ protocol }) => protocol === relayProtocols.hop))

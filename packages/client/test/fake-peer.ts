@@ -27,7 +27,7 @@ export interface FakePeer {
   readonly executed: { readonly header: CallHeader; readonly args: unknown }[]
   /** Runs before each call. If this hook returns an error, the call fails with that error and is not executed. */
   refuse: (header: CallHeader) => CallError | undefined
-  /** Runs after each call. If this hook returns an error, the caller receives the error instead of the answer. */
+  /** Runs after each call. If this hook returns an error, the caller receives the error instead of the response. */
   loseAnswer: (header: CallHeader) => CallError | undefined
   /** Aborts all streams without sending a goodbye message. */
   cut(): void
@@ -36,8 +36,8 @@ export interface FakePeer {
 }
 
 /**
- * Starts a fake peer on loopback with real libp2p. It records all calls, and answers each call with the call's arguments. It runs repeated
- * requests only once, and never forgets a session. The only result of a watched query is the peer's id.
+ * Starts a fake peer on loopback with real libp2p. It records all calls, and returns each call's arguments as the result. It deduplicates
+ * retried requests, and its sessions never expire. A watched query has a single result: the peer's id.
  */
 export async function startFakePeer(
   init: Partial<Hello> & { identity?: PrivateKey; port?: number } = {}

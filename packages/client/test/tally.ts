@@ -15,7 +15,7 @@ import { z } from 'zod'
 const id = z.string()
 const times = z.int()
 
-/** Counts how often each command has run. */
+/** The contract of a test class that counts how often each command has run. */
 export const tally = defineContract('Tally', {
   add: command(z.tuple([id]), times),
   /** Calls `add` on the peer named `other` after this command commits. */

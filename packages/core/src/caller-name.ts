@@ -1,7 +1,7 @@
-// The peer learns who calls from the connection and the credential. The host gets only a name, under which it stores sessions, timers and
-// bans. This file writes and reads those names.
+// The peer identifies a caller by its connection and its credential. The host process gets only a caller name, under which it stores
+// sessions, timers and bans. This file builds and interprets those names.
 
-/** Who makes a call. `token` is the name of a token. */
+/** The identity of a caller. `token` is the name of a token. */
 export type CallerIdentity =
   | { readonly kind: 'member'; readonly peer: string }
   | { readonly kind: 'client'; readonly peer: string; readonly token?: string }
@@ -27,17 +27,20 @@ export function isHttpCaller(name: string): boolean {
   return name.startsWith('http:')
 }
 
-/** Whether this name stands for all HTTP callers without a token. */
+/** Whether this is a name that all HTTP callers without a token share. */
 export function isAnonymousCaller(name: string): boolean {
   return name.startsWith('http:(')
 }
 
-/** Returns the name under which the service sees a caller. All clients of one token are `token:<name>`, over HTTP and over libp2p. A member's program has the id of its peer. */
+/**
+ * Returns the caller name that the service sees. All clients of one token appear as `token:<name>`, over HTTP and over libp2p. A member's
+ * program appears as the id of its peer.
+ */
 export function shownCaller(name: string): string {
   return /^(?:http:)?(token:[^:]+)/.exec(name)?.[1] ?? name.replace(/^http:member:/, '')
 }
 
-/** Whether people know this caller by a token or a listener, and not by a peer id. */
+/** Whether messages identify this caller by its token or its HTTP listener, and not by a peer id. */
 export function isNamedCaller(name: string): boolean {
   return isHttpCaller(shownCaller(name)) || shownCaller(name).startsWith('token:')
 }

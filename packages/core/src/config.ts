@@ -14,20 +14,23 @@ export interface PeerConfig {
   readonly name?: string
   /** The labels that the operator has given to this peer. The schedule of any peer can read them. */
   readonly labels: Labels
-  /** The channel that the peer's ticket has fixed. It overrides the policy. */
+  /** The channel that the peer's ticket prescribes. It overrides the channel in the policy. */
   readonly fixedChannel?: string | undefined
-  /** The release of Instar, for announcements. */
+  /** The release of Instar that this peer runs and announces. */
   readonly instar: string
   /** Whether the peer runs without neighbours. If so, a new peer begins at version 1 without waiting for announcements. */
   readonly alone: boolean
-  /** The peers listed in the operator's ticket or configuration. A newcomer learns from them which version the network runs. */
+  /** The peers listed in the operator's ticket or configuration. A new peer uses their announcements to find the version that the network runs. */
   readonly namedPeers: ReadonlySet<string>
   readonly timing: Timing
   /** The policy of the configuration file; see `effectivePolicy`. */
   readonly policy: LocalPolicy
   /** Whether this peer keeps all bundles, so that other peers can catch up from any version (§14). */
   readonly archive: boolean
-  /** Whether the peer only publishes for an author. It never joins, so it runs no service and announces nothing. */
+  /**
+   * Whether this is a temporary peer that only publishes an author's release. It never joins the network, so it runs no service and
+   * announces nothing.
+   */
   readonly isVisitor?: boolean
   /** How long the peer holds a call during an upgrade before the call fails. Default: no limit. */
   readonly holdMs?: number
@@ -43,12 +46,16 @@ export type Timing = Readonly<Record<keyof typeof defaultTiming, number>>
 /** The default timeouts, delays and limits. */
 export const defaultTiming = Object.freeze({
   /**
-   * Schedules stop waiting for a peer that has been silent for this long. With a lower value, a restart can cost a peer its turn.
+   * Schedules stop waiting for a peer that has been silent for this long. With a lower value, a peer that only restarts can lose its
+   * position in the roll-out order.
    */
   unreachableAfterMs: 2 * 60_000,
-  /** The time from a lost connection to the end of the roll call that finds a member silent (§13). Slow lines need a higher value. */
+  /**
+   * The time from a lost connection until the search for the member (the roll call) ends and reports it as silent (§13). Slow connections
+   * need a higher value.
+   */
   lostAfterMs: 30_000,
-  /** A peer that is silent for longer than this is forgotten, if it is a stranger, revoked or declared gone. */
+  /** A peer that is silent for longer than this is removed from the roster, if it is not a member, is revoked or was declared gone. */
   departedAfterMs: 30 * 86_400_000,
   /** An upgrade waits until the other peers serve the new version, but ignores peers that have been silent for longer than this (§1). */
   introduceGraceMs: 10 * 60_000,
@@ -58,7 +65,7 @@ export const defaultTiming = Object.freeze({
    */
   lookEveryMs: 30_000,
   cleanEveryMs: 10 * 60_000,
-  /** The pause before the first retry. It doubles with each further failure, up to `retryMaxMs`. */
+  /** The delay before the first retry. It doubles with each further failure, up to `retryMaxMs`. */
   retryMinMs: 1_000,
   retryMaxMs: 5 * 60_000,
   /** A version fails after this many attempts in which its process was killed from outside, as Linux does when memory runs out. */
@@ -67,7 +74,7 @@ export const defaultTiming = Object.freeze({
   drainMs: 10_000,
   loadMs: 30_000,
   transformMs: 30 * 60_000,
-  /** Multiplies the time limits that a release sets or that are built in, for a slow machine; see time-limits.ts. */
+  /** On a slow machine, this factor multiplies the time limits, both the built-in ones and those of a release; see time-limits.ts. */
   limitFactor: 1,
   heapMiB: 512,
   /**
@@ -75,7 +82,7 @@ export const defaultTiming = Object.freeze({
    * mistaken for a blocked host.
    */
   stallMs: 10_000,
-  /** A program that gives no answer for this long is restarted. The peer runs its `ready` check twelve times in this period. */
+  /** A program that does not respond for this long is restarted. The peer runs its `ready` check twelve times in this period. */
   programSilenceMs: 60_000,
   /** An update of Instar fails if the new release hangs for this long, or reaches no other member in this time. */
   updateSilenceMs: 120_000,
@@ -83,12 +90,18 @@ export const defaultTiming = Object.freeze({
   memoryMiB: 1536
 })
 
-/** Returns the pause before the next attempt, after this many failures in a row. The first is `retryMinMs`, and each further one doubles. */
+/**
+ * Returns the delay before the next attempt, after this many consecutive failures. The delay starts at `retryMinMs`, and doubles up to
+ * `retryMaxMs`.
+ */
 export function backoffMs(timing: Pick<Timing, 'retryMinMs' | 'retryMaxMs'>, attempt: number): number {
   return Math.min(timing.retryMaxMs, timing.retryMinMs * 2 ** Math.min(attempt - 1, 20))
 }
 
-/** Whether a failed attempt to load or convert makes the version fail. The peer retries only if its machine may be at fault. */
+/**
+ * Whether a failed attempt to load code or convert the state makes the version fail. The peer retries only if the cause may be its machine,
+ * such as a killed process.
+ */
 export function isFinalFailure(
   { upgradeAttemptsMax }: Timing,
   attempt: number,
@@ -103,7 +116,7 @@ export function isFinalFailure(
  * begun, and never prevents a rollback.
  */
 export interface LocalPolicy {
-  /** If true, the peer starts no upgrades. With `unload`, it also runs no code of a newer version, whatever `keepOut` says. */
+  /** If true, the peer starts no upgrades. With `unload`, it also runs no code of a newer version, regardless of `keepOut`. */
   readonly hold: boolean | 'unload'
   /** Whether the peer loads and installs only versions that the operator has approved one by one; see `lacksConsent`. */
   readonly ask: boolean

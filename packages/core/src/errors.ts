@@ -35,7 +35,7 @@ export const errorCodes = [
   'KeyUnsafe',
   /** The network does not allow this key to sign the document. @fix Ask the holder of a key that `instar network show` lists. */
   'KeyNotAuthorized',
-  /** The trust documents have changed since the proposal was made. @fix Run `instar proposal sign --rebase`. All authors sign again. */
+  /** The trust documents have changed since the proposal was made. @fix Run `instar proposal sign --rebase`. All authors must then sign again. */
   'ProposalOutdated',
   /**
    * The version or document number is taken, or the numbers are used up.
@@ -147,12 +147,12 @@ export class InstarError extends Error {
 /** Returns the message of any thrown value, on one line and with limited length. */
 export function messageOf(thrown: unknown, charactersMax = 500): string {
   const text = textOf(thrown)
-  // Match whole runs of white space. A search for a line break between spaces takes quadratic time, and a caller can choose the text.
+  // Match whole runs of white space. A pattern for a line break between spaces would take quadratic time, and a remote caller can choose the text.
   const line = text.replace(/\s+/g, run => (run.includes('\n') ? ' ' : run))
   return line.length > charactersMax ? `${line.slice(0, charactersMax)}…` : line
 }
 
-/** Third-party code can throw an object that throws again when its message is read. */
+/** Converts a thrown value to text, and never throws. Third-party code can throw an object that throws again when its message is read. */
 function textOf(thrown: unknown): string {
   try {
     const text: unknown = thrown instanceof Error ? thrown.message : thrown

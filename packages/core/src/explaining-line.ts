@@ -1,6 +1,6 @@
 import { toOneLine } from './codec/printable.js'
 
-/** Lines that follow an error and explain nothing: stack frames, the runtime's version, and farewells. */
+/** Matches lines that follow an error but do not explain it: stack frames, the runtime's version, and messages such as "exiting". */
 const noise = [
   /^\s+(at |File "|\.\.\. \d+ |\d+: |\/\S+:\d+)/,
   /^(Node\.js v\d|\(Use `node |npm (error|ERR!)|note: run with|goroutine \d|exit (status|code) \d)/i,
@@ -8,11 +8,11 @@ const noise = [
   /^([^:]{0,40}: )?(\W*(fatal |error|info)\W*)*(exiting|exited|aborting|aborted|terminated|shutting down|bye)\b[^:]{0,30}$/i
 ]
 
-/** The line with which Node.js, V8, Python, Go or Java name an exception. */
+/** Matches the line in which Node.js, V8, Python, Go or Java reports an exception. */
 const exception =
   /^((Uncaught )?[\w.$]*(Error|Exception)(:| \[|$)|FATAL ERROR:|panic:|fatal error:|Caused by:|Exception in thread )/
 
-/** An error in an ordinary log. It may be old and harmless, so it counts only among the last few lines. */
+/** Matches an error in an ordinary log. Such an error may be old and harmless, so it is used only if it is among the last few lines. */
 const loggedError = /\b([Ee]rror|[Ff]atal|emerg)[":\]]|\b(ERROR|FATAL|CRITICAL)\b/
 const recentLines = 5
 const charactersMax = 300

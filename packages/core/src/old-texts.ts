@@ -1,6 +1,9 @@
 // Halts and old journal entries state some facts only in their texts. Only this file may decide by the text of a reason or a halt.
 
-/** The reason in the halt of `instar revert` begins with these words. Older peers would refuse a further field in a halt. */
+/**
+ * The prefix of the reason in a halt that `instar revert` creates. A separate field is not possible, because older peers reject a halt with
+ * an unknown field.
+ */
 export const revertMark = 'reverted by its authors'
 
 /** Whether a halt comes from `instar revert`. */

@@ -1,4 +1,4 @@
-/** All phases of one version at one peer. */
+/** All phases in which one version can be at one peer. */
 export const phases = [
   'known',
   'fetching',
@@ -33,7 +33,7 @@ export type Phase = (typeof phases)[number]
 /** All states that users see, in the order of a successful upgrade. */
 export const versionStates = ['waiting', 'upgrading', 'trial', 'committed', 'failed', 'stopped'] as const
 
-/** What users see in place of a phase. */
+/** The simplified state of a version, which users see instead of the detailed phase. */
 export type VersionState = (typeof versionStates)[number]
 
 const shown: Readonly<Record<Phase, readonly [state: VersionState, words: string]>> = {
@@ -66,7 +66,7 @@ export function stateOf(phase: Phase): VersionState {
   return shown[phase][0]
 }
 
-/** Describes a phase in plain words, which complete the sentence "The version is …". */
+/** Returns a user-facing description of a phase, which completes the sentence "The version is …". */
 export function phaseWords(phase: Phase): string {
   return shown[phase][1]
 }
@@ -81,7 +81,7 @@ export interface PastFailure {
 
 const rank: Readonly<Record<string, number>> = Object.fromEntries(phases.map((phase, i) => [phase, i]))
 
-/** Whether the peer is switching versions and therefore cannot answer calls. Other peers must not treat it as failed (R18). */
+/** Whether the peer is switching versions and therefore cannot serve calls. Other peers must not treat it as failed (R18). */
 export function isSwitching(phase: Phase): boolean {
   return (
     phase === 'preparing' ||

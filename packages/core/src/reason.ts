@@ -1,15 +1,19 @@
-// Announcements reach strangers, and the output of a service can contain passwords. So text from outside the core enters it only as the
-// field `withOutput` of a `Reason`. A plain string in the core is always Instar's own words. No decision reads the text of a reason.
+// Announcements also reach peers that are not members, and the output of a service can contain passwords. So text from outside the core may
+// enter it only in the private field `withOutput` of a `Reason`. Every plain string in the core is written by Instar itself, and is safe to
+// publish. No decision depends on the text of a reason.
 
 import type { ErrorCode, InstarError } from './errors.js'
 import { raiseWords } from './time-limits.js'
 import { toClause } from './words.js'
 import { isOldHaltCause } from './old-texts.js'
 
-/** The name of a program's process, which is also its host name. Scheduling functions load this file, so it cannot use a schema. */
+/**
+ * Matches the name of a program's process, which is also its host name. This is a regular expression and not a schema, because scheduling
+ * functions load this file in a sandbox without packages.
+ */
 export const processNamePattern = /^[a-z0-9][a-z0-9_.-]{0,62}$/i
 
-/** The failures that the code around the core reports, and the words with which a peer announces each of them. */
+/** The kinds of failure that code outside the core can report, each with the public message that the peer announces for it. */
 const failureWords = {
   failed: 'it ended with an error',
   notFetched: 'the download failed',
@@ -40,10 +44,10 @@ const failureWords = {
   writesNewerData: 'it writes data that the previous release cannot read'
 } as const
 
-/** The kind of a failure outside the core. The code at which the failure happens chooses it. */
+/** The kind of a failure outside the core. It is assigned at the place where the failure happens. */
 export type FailureCode = keyof typeof failureWords
 
-/** The kind of a reason: a failure outside the core, or a finding of the core itself. */
+/** The kind of a reason: a failure outside the core, or a condition that the core itself has detected. */
 export type ReasonCode =
   | FailureCode
   | 'crashes'
@@ -72,24 +76,30 @@ export type ReasonCode =
 /** Why something has failed or waits. */
 export interface Reason {
   readonly code: ReasonCode
-  /** The details, in Instar's own words and values. Other peers and callers get these. */
+  /** The public text, which contains only messages and values that Instar has produced. Other peers and callers receive this text. */
   readonly words: string
-  /** The longer text that quotes output or names a caller. Only support members get it, and only with `shareOutput`. */
+  /**
+   * The private, longer text, which quotes the service's output or names a caller. Among other peers, only support members receive it, and
+   * only with `shareOutput`.
+   */
   readonly withOutput?: string
-  /** The process that has failed, if the service is a program with several. The descriptor names it, so it is no secret. */
+  /**
+   * The name of the failed process, if the service is a program with several processes. The name is not secret, because the descriptor
+   * contains it.
+   */
   readonly process?: string
 }
 
-/** A reason, or a plain sentence of Instar that quotes nothing and that no decision needs to recognise. */
+/** A structured `Reason`, or a plain string. A string is enough if it quotes no output of the service, and no decision needs a reason code. */
 export type Words = Reason | string
 
-/** Describes a failure outside the core. `withOutput` may be any text, because it stays private. */
+/** Creates the reason for a failure outside the core. `withOutput` may be any text, because it is never announced. */
 export function toReason(code: FailureCode, withOutput: string, process?: string): Reason {
   if (process === undefined) return { code, words: failureWords[code], withOutput }
   return { code, words: withProcess(failureWords[code], { process }), withOutput, process }
 }
 
-/** Adds the name of the process that has caused a failure to the words for other peers. */
+/** Appends the name of the failed process to a public message, if the cause names a process. */
 export function withProcess(words: string, cause: Pick<Reason, 'process'> | undefined): string {
   return cause?.process === undefined ? words : `${words} (process ${cause.process})`
 }
@@ -109,7 +119,10 @@ const codesOfErrors: Partial<Record<ErrorCode, FailureCode>> = {
   TransformTimeout: 'late'
 }
 
-/** Describes an error by its `detail.reason` if it has one, and else by its code. The message stays private. */
+/**
+ * Converts an error into a reason. The failure code comes from the error's `detail.reason` if present, and otherwise from its error code.
+ * The error message goes only into the private text.
+ */
 export function reasonOfError({ code, message, detail }: InstarError, otherwise: FailureCode = 'failed'): Reason {
   const named = code === 'DiskFull' ? undefined : detail['reason']
   const process = typeof detail['process'] === 'string' ? processNamePattern.exec(detail['process'])?.[0] : undefined
@@ -121,14 +134,14 @@ function isFailureCode(value: unknown): value is FailureCode {
   return typeof value === 'string' && Object.hasOwn(failureWords, value)
 }
 
-/** Returns the text for other peers and for callers. */
+/** Returns the public text of a reason, which other peers and callers may see. */
 export function ownWords(words: Words): string
 export function ownWords(words: Words | undefined): string | undefined
 export function ownWords(words: Words | undefined): string | undefined {
   return typeof words === 'object' ? words.words : words
 }
 
-/** Returns the text for this peer's operator, with any output that it quotes. */
+/** Returns the full text of a reason for this peer's operator, including any quoted output of the service. */
 export function wholeWords(words: Words): string
 export function wholeWords(words: Words | undefined): string | undefined
 export function wholeWords(words: Words | undefined): string | undefined {
@@ -140,7 +153,10 @@ export function reasonCodeOf(words: Words | undefined): ReasonCode | undefined {
   return typeof words === 'object' ? words.code : undefined
 }
 
-/** Puts a reason into a longer sentence, and keeps its code and its output apart. `frame` gets the reason without a full stop. */
+/**
+ * Embeds a reason in a longer sentence. `frame` builds that sentence from the reason without its full stop. The result keeps the reason's
+ * code, and its public and private texts stay separate.
+ */
 export function inSentence(inner: Reason, frame: (clause: string) => string): Reason
 export function inSentence(inner: Words, frame: (clause: string) => string): Words
 export function inSentence(inner: Words, frame: (clause: string) => string): Words {
@@ -149,15 +165,15 @@ export function inSentence(inner: Words, frame: (clause: string) => string): Wor
   return { code, words: frame(words), ...(withOutput !== undefined && { withOutput: frame(toClause(withOutput)) }) }
 }
 
-/** What the journal keeps beside the whole text of a reason. */
+/** The code and the public text of a reason. The journal stores them next to the reason's full text. */
 export type StoredReason = Pick<Reason, 'code' | 'words'>
 
-/** Returns the part of a reason that the journal keeps beside its whole text. */
+/** Returns the code and the public text of a reason, which the journal stores next to the full text. */
 export function toStoredReason(reason: Reason | undefined): StoredReason | undefined {
   return reason && { code: reason.code, words: reason.words }
 }
 
-/** Rebuilds a reason from the journal. Instar 0.2.0 stored only the text, which is then private. */
+/** Rebuilds a reason from the journal. Instar 0.2.0 stored only the text, which is then treated as private. */
 export function fromStoredReason(text: string | undefined, stored: StoredReason | undefined): Reason | undefined {
   if (text === undefined) return undefined
   if (stored !== undefined) return text === stored.words ? stored : { ...stored, withOutput: text }

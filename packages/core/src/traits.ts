@@ -4,30 +4,36 @@ import { readyMsDefault, type Program } from './descriptor/program.js'
 /** The ways in which the rules treat classes, programs and replicated programs differently. */
 export interface Traits {
   /**
-   * The code may convert its state when it opens it. So a peer skips only bad versions, and does not assume that the old code can still
-   * read the state.
+   * The code may convert its state when it opens that state. So a peer skips only bad versions, and does not assume that the old code can
+   * still read the state.
    */
   readonly convertsState: boolean
   /**
-   * Each upgrade takes a snapshot of the state, and is rehearsed on a copy. The new code then cannot have harmed the old state. A peer
-   * never combines such upgrades, because their pauses would add up.
+   * Each upgrade takes a snapshot of the state, and is rehearsed on a copy. So the new code cannot damage the old state. A peer never
+   * combines several such upgrades into one switch, because their pauses would add up.
    */
   readonly takesSnapshot: boolean
-  /** The peers of the class form one cluster. They take turns, and none may return to older data. */
+  /** The peers of the class form one cluster. They take turns to upgrade, and no peer may roll back to older data. */
   readonly isReplicated: boolean
-  /** Each upgrade, attempt to roll back and new configuration stops and starts the service, which ends its running work. */
+  /** The service is stopped and started for each upgrade, rollback attempt and configuration change, which interrupts its running work. */
   readonly restartsService: boolean
   /** The service has a `ready` check, which must pass before the peer counts as up in its group. */
   readonly hasReadyCheck: boolean
-  /** The `ready` check is the default probe of a trial. A replica has none, because its cluster may be the reason why it is not ready. */
+  /**
+   * The `ready` check is the default probe of a trial. A replicated program has no default probe, because a problem elsewhere in its
+   * cluster can make that check fail.
+   */
   readonly isProbedByDefault: boolean
-  /** A release can bring new files and keep the module. The descriptor then knows better than the module what runs. */
+  /**
+   * A release can ship new program files and reuse the previous definition module. The descriptor is then the authority on what runs, and
+   * not the module.
+   */
   readonly hasOwnRelease: boolean
   /** The running code has a check that delays its upgrade while it has work in progress. */
   readonly hasSettledCheck: boolean
-  /** A trial can fail through no fault of the code, because a database does not answer. */
+  /** The service uses databases, so a database outage can make a trial fail even if the code is correct. */
   readonly hasDatabases: boolean
-  /** The names of the values without which the service does not start. A class has its own validator instead. */
+  /** The names of the configuration values without which the service does not start. A class has its own validator instead. */
   readonly requiredConfig: readonly string[]
   /** How long the service may take to become ready. */
   readonly readyMs: number
@@ -47,7 +53,7 @@ const ofClass: Traits = {
   readyMs: readyMsDefault
 }
 
-/** A class upgrade, or a part of a host plan. */
+/** An object from which the traits of a service can be derived: a class upgrade, or a part of a host plan. */
 export interface WithTraits {
   readonly program?: Omit<Program, 'files' | 'processes'> | undefined
 }

@@ -1,4 +1,4 @@
-// How all messages write durations, sizes, counts and peers. Scheduling functions load this module too, so it imports no package.
+// Formats durations, sizes, counts and peer ids for all messages. This module imports no package, because scheduling functions load it too.
 
 import { isNamedCaller, shownCaller } from './caller-name.js'
 
@@ -9,7 +9,7 @@ const timeUnits = [
   ['s', 1000]
 ] as const
 
-/** Formats a duration, for example `250 ms`, `12 s`, `3 min`, `5 h` or `2 d`. `exact` takes the largest unit that needs no rounding. */
+/** Formats a duration, for example `250 ms`, `12 s`, `3 min`, `5 h` or `2 d`. With `exact`, it uses the largest unit that needs no rounding. */
 export function durationWords(durationMs: number, precision: 'rounded' | 'exact' = 'rounded'): string {
   const fits = (unitMs: number): boolean =>
     precision === 'exact' ? durationMs % unitMs === 0 : unitMs === 1000 || durationMs >= 1.5 * unitMs
@@ -17,7 +17,10 @@ export function durationWords(durationMs: number, precision: 'rounded' | 'exact'
   return `${Math.round(durationMs / unitMs)} ${unit}`
 }
 
-/** Formats a size, for example `8.1 MiB` or `150 GiB`. It rounds coarsely, because each change of an announced text causes a message. */
+/**
+ * Formats a size, for example `8.1 MiB` or `150 GiB`. It rounds coarsely, because announcements contain such texts, and a peer sends a new
+ * announcement whenever a text changes.
+ */
 export function sizeWords(bytes: number): string {
   if (bytes < 1000) return plural(bytes, 'byte')
   const power = [1, 2, 3].find(each => bytes < 1000 * 1024 ** each) ?? 4
@@ -35,17 +38,17 @@ export function toClause(text: string): string {
   return text.replace(/\.$/, '')
 }
 
-/** Shortens a peer id to its end, because all ids share a prefix. The command line shows the peer's name in place of this form. */
+/** Shortens a peer id to its last eight characters, because all ids share a prefix. The command line replaces this short id with the peer's name. */
 export function shortPeer(peer: string): string {
   return isNamedCaller(peer) ? shownCaller(peer) : `…${peer.slice(-8)}`
 }
 
-/** Matches a suggested command, or a short id that follows no name. */
+/** Matches a suggested `instar` command in backticks, or a short peer id that is not directly attached to a name. */
 const commandOrShortId = /`instar [^`]*`|(?<![\w-])…[A-Za-z0-9]{8}\b/g
 
 /**
- * Returns a function that replaces the short ids in a text by names. A suggested command keeps its ids, because a name can pass to another
- * peer before the command runs.
+ * Returns a function that replaces the short peer ids in a text with the peers' names. A suggested command keeps its ids, because a name
+ * can pass to another peer before the command runs.
  *
  * @param names the name of each peer, by its id
  */
@@ -58,7 +61,10 @@ export function createNamer(names: ReadonlyMap<string, string>): (text: string) 
   return text => text.replace(commandOrShortId, found => byShortId.get(found) ?? found)
 }
 
-/** Describes a download. The sizes are those of the files, and the rate is that of the compressed bytes on the line. */
+/**
+ * Describes the progress of a download. The sizes count uncompressed file bytes, while the rate counts the compressed bytes that cross the
+ * network.
+ */
 export function downloadWords({
   done = 0,
   total,

@@ -25,8 +25,8 @@ export const certificate: Admission = {
 }
 
 /**
- * Creates an announcement of the peer `name`, in which the version has this phase. If the phase is `committed`, the peer also runs the
- * version.
+ * Creates an announcement in which the peer `name` reports this phase for the version. If the phase is `committed`, the peer also reports
+ * that it runs the version.
  */
 export function claim(to: Hearer, name: string, version: number, phase: Phase, seq = 1): Announcement {
   const isCommitted = phase === 'committed'

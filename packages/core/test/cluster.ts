@@ -17,13 +17,16 @@ export function replicated(version: number): Partial<ClassUpgrade> {
   return { program, state: 'directory', transform: 'none', back: 'exact' }
 }
 
-/** Simulated peers that run version 1. The cluster tells from their effects, and not from their slots, which of them Instar has taken down. */
+/**
+ * Simulated peers that start at version 1. The cluster tracks which peers Instar has taken down. It infers that from their effects,
+ * independently of the slots that they claim.
+ */
 export class Cluster extends Simulation {
   log: VersionLog = []
-  /** The peers that are between the start of a restart and its end, or the end of its trial. */
+  /** The peers that are down: their restart has begun, and either the restart or the trial after it has not ended. */
   readonly down = new Set<SimulatedPeer>()
   downMax = 0
-  /** Runs when a peer joins `down`. */
+  /** Called when a peer is added to `down`. */
   onDown: ((peer: SimulatedPeer) => void) | undefined
   readonly #shape: (version: number) => Partial<ClassUpgrade>
 
@@ -54,7 +57,7 @@ export class Cluster extends Simulation {
     super.publish(next)
   }
 
-  /** Gives the signed list of the group `g` to the peers in `to`. */
+  /** Delivers the signed member list and limit of the group `g` to the peers in `to`. */
   sign(members: readonly SimulatedPeer[], limit: number, to = this.peers): void {
     const groups = [{ group: 'g', members: members.map(each => each.id).sort(), limit }]
     for (const peer of to) {

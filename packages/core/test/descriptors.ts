@@ -78,7 +78,7 @@ export function repair(
   })
 }
 
-/** Turns a class upgrade into a patch of version 1's class. */
+/** The fields that turn a class upgrade into a patch of version 1's class. */
 export const asPatch: Partial<ClassUpgrade> = {
   oldClass: 'Counter1',
   newClass: 'Counter1',
@@ -89,7 +89,7 @@ export const asPatch: Partial<ClassUpgrade> = {
   back: 'exact'
 }
 
-/** Turns a class upgrade into an extension of version 1's class. */
+/** The fields that turn a class upgrade into an extension of version 1's class. */
 export const asExtension: Partial<ClassUpgrade> = {
   ...asPatch,
   compatible: false,
@@ -108,7 +108,7 @@ export function gateway(version: number, called: number): ClassUpgrade {
   })
 }
 
-/** Creates one version for each list of class upgrades. Their lowest `from` says which versions it supersedes. */
+/** Creates a log with one version for each list of class upgrades. A version supersedes all earlier versions above the lowest `from` in its list. */
 export function logOf(...all: ReadonlyArray<readonly ClassUpgrade[]>): VersionLog {
   return versions(all.length, version => {
     const classes = all[version - 1]!

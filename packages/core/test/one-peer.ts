@@ -26,7 +26,10 @@ export function phaseOf(peer: SimulatedPeer, version: number): string | undefine
   return peer.state.versions.get(version)?.phase
 }
 
-/** Waits until the host process serves, and reports that it has crashed. @param suspect the contract revision whose code crashed */
+/**
+ * Waits until the peer's host process is up, and then reports to the peer that the host has crashed.
+ * @param suspect the contract revision whose code crashed
+ */
 export function crashHost(peer: SimulatedPeer, suspect?: number): void {
   peer.simulation.run(() => peer.state.host.status === 'up' && peer.state.host.switching === undefined)
   const { plan } = peer.state.host.plan!

@@ -1,4 +1,4 @@
-// The dumb twin of gates/waves.ts. It has the same rules, without regard to their cost.
+// A naive reference implementation of gates/waves.ts. It applies the same rules without any optimisation, and tests compare the two.
 
 import type { SimpleStrategy, Stage } from '../src/descriptor/schedule.js'
 import { isInStage, type WaveOrder, type WavePeer } from '../src/gates/waves.js'

@@ -88,7 +88,8 @@ export function failures(
     if (failed.length >= Math.max(2, stoppingCount, (trialPolicy(state, version).abortPercent / 100) * tried))
       return { peers: failed.map(idOf), tried }
   }
-  // Peers that are ahead count too, in a second pass. The gate's reason then has no count of tries.
+  // A second pass also counts the peers that are already past this version. The gate's reason then omits the number of peers that tried it,
+  // so `tried` is NaN.
   if (withAhead || state.resumedHere.has(version)) return undefined
   const ahead = failures(state, version, now, true)
   return ahead && { peers: ahead.peers, tried: NaN }

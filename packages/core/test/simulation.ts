@@ -54,12 +54,12 @@ interface Disk {
   twins: Set<number>
   /** The states that the peer keeps after an upgrade, so that an operator can restore them. */
   old: OldState[]
-  /** The steps of the newest old state of each version. */
+  /** For each version, the migration steps that are recorded in its newest old state. */
   records: Map<number, StateMeta['steps']>
-  /** The signed groups. */
+  /** The signed group definitions that the peer has received. */
   groups?: readonly Group[]
   epoch: number
-  /** The release of Instar that the launcher starts, and what the launcher reports. */
+  /** The release of Instar that the launcher starts. `launch` is the launcher's report to the peer. */
   instar?: string
   launch?: PeerState['update']['launch']
 }
@@ -87,13 +87,13 @@ const rehearsed = {
 interface Pending {
   atMs: number
   peer: number
-  /** The number of the peer start during which this event was scheduled. A restart cancels the event, unless this field is undefined. */
+  /** The peer's boot count when this event was scheduled. A restart cancels the event, unless this field is undefined. */
   boot: number | undefined
   run: () => void
 }
 
 export interface SimulationOptions {
-  /** Runs when a switch succeeds. Describes the first start that the switch has begun, if any. */
+  /** Called when a switch succeeds. Returns a value if the newly started program may still be migrating its data. */
   readonly onServe?: (plan: HostPlan) => { isMigrating: true; writesOutside?: true } | undefined
   readonly peers: number
   readonly seed: number
@@ -106,21 +106,24 @@ export interface SimulationOptions {
     readonly machine?: (peer: SimulatedPeer) => Partial<MachineFacts>
     /** Returns whether the database of the peer's program is down now. */
     readonly database?: (peer: SimulatedPeer) => boolean
-    /** Returns which check of the peer's program fails now. */
+    /** Returns how this check of the peer's program fails now, or undefined if the check passes. */
     readonly member?: (peer: SimulatedPeer, check: 'caughtUp' | 'settled') => 'unready' | 'behind' | undefined
-    /** Returns the delay of each copy of an announcement that arrives. Default: one copy, within 50 ms. */
+    /**
+     * Returns one delay for each copy of an announcement that is delivered. An empty list drops the announcement. Default: one copy, within
+     * 50 ms.
+     */
     readonly delaysMs?: (from: SimulatedPeer, to: SimulatedPeer) => readonly number[]
     /** If this returns true, no other peer sends the bundle. */
     readonly lostBundle?: (peer: SimulatedPeer, bundle: string) => boolean
     /** If this returns true, the peer never finishes building the state of a twin. */
     readonly endlessBuild?: (peer: SimulatedPeer) => boolean
-    /** If this returns true, the launcher gives up the candidate of an update of Instar. */
+    /** If this returns true, the new release in an update of Instar fails to start, and the launcher abandons it. */
     readonly candidate?: (peer: SimulatedPeer) => boolean
     readonly rehearse?: (version: number, peer: SimulatedPeer) => string | undefined
     /** Makes the rehearsal of a multi-version upgrade fail. `step` is the version that caused the failure, if the peer can know it. */
     readonly walk?: (plan: HostPlan) => { readonly cause: string; readonly step: number | undefined } | undefined
     readonly rehearseState?: (plan: HostPlan, back?: HostPlan) => { cause: string; transient: boolean } | undefined
-    /** Returns why a rehearsal that has not failed could not test the program. */
+    /** Makes a rehearsal end without a failure, but also without a successful test of the program. Returns the fields that explain why. */
     readonly untested?: (
       peer: SimulatedPeer
     ) => Pick<RehearsedState, 'skipped' | 'doubt' | 'replay' | 'count'> | undefined
@@ -158,7 +161,10 @@ export interface SimulationOptions {
   readonly asksOperators?: boolean
   /** A custom schedule evaluator, which overrides `asksOperators`. Returning an error makes the evaluation fail. */
   readonly evaluate?: (effect: Extract<Effect, { effect: 'evaluateSchedule' }>) => ScheduleDecision | Error
-  /** If set, each peer announces at most once in this time, and never just a new reason. Real peers limit both in a large network. */
+  /**
+   * If set, each peer announces at most once per interval, and skips an announcement in which only a reason has changed. Real peers do both
+   * in a large network.
+   */
   readonly announceEveryMs?: number
   readonly compact?: boolean
   /** Called with a line of text for every effect and every input event, in order. */
@@ -200,7 +206,10 @@ export class Simulation {
     this.#enqueue({ atMs: this.nowMs + delayMs, peer: peer.index, boot: undefined, run })
   }
 
-  /** The next event is the last of the queue. Events of the same time run in the order in which they were added. */
+  /**
+   * Inserts an event into the queue, which is sorted with the earliest event last. Events with the same time run in the order in which they
+   * were added.
+   */
   #enqueue(event: Pending): void {
     this.#queue.splice(this.#queue.findLastIndex(each => each.atMs > event.atMs) + 1, 0, event)
   }
@@ -365,7 +374,7 @@ export class SimulatedPeer {
     })
   }
 
-  /** Plays the updater and the launcher. */
+  /** Simulates one step of an update of Instar, in place of the real updater and launcher. */
   #updateInstar({ id, task }: Extract<Effect, { effect: 'updateInstar' }>): void {
     const { disk } = this
     if (task.step === 'restart' && this.simulation.options.faults?.candidate?.(this) === true)
@@ -386,7 +395,7 @@ export class SimulatedPeer {
     this.#switching = undefined
     const { epoch } = this.disk
     const silentMs = this.state.config.timing.lostAfterMs
-    // A roll call finds the peer absent, unless it has started again.
+    // Simulate a roll call: after `lostAfterMs`, the other peers consider this peer silent, unless it has restarted.
     this.simulation.always(this, silentMs, () => {
       if (this.disk.epoch !== epoch) return
       for (const other of this.simulation.peers) other.input({ fact: 'silence', peers: [this.id], silentMs })
@@ -942,7 +951,10 @@ function mulberry32(seed: number): () => number {
   }
 }
 
-/** Other peers read the first entry of a version, and start their own upgrades when that entry says `committed`. */
+/**
+ * Asserts that an announcement reports no commit that the peer has not made. Other peers read the first entry of a version, and start their
+ * own upgrades if that entry says `committed`.
+ */
 function assertNoFalseCommit({ versions, floor }: Extract<Effect, { effect: 'announce' }>['content']): void {
   const isWrong = versions.some(
     ({ version, phase }, index) =>

@@ -1,5 +1,5 @@
-// The server runs outside the peer, so the page outlives a restart of the peer and costs the peer nothing while it is closed. The server
-// hands out the page's files, and passes a few routes on to the control API. The browser never gets the secret of the control API.
+// The dashboard's server runs outside the peer. So the page survives a restart of the peer, and costs the peer nothing while it is closed.
+// The server serves the page's files, and proxies a few routes to the control API. The browser never gets the secret of the control API.
 import { hash, randomBytes, timingSafeEqual } from 'node:crypto'
 import { once } from 'node:events'
 import { readFile } from 'node:fs/promises'
@@ -10,7 +10,7 @@ import { defined, InstarError, instarVersion, messageOf } from '@instar/core'
 import { readControlAccess, releaseHeader } from '@instar/node/control'
 
 export interface DashboardInit {
-  /** The folder of the peer. The peer need not run. */
+  /** The peer's data directory. The peer does not have to be running. */
   readonly dataDirectory: string
   /** The port on 127.0.0.1. Default: a free one. */
   readonly port?: number | undefined
@@ -22,7 +22,7 @@ export interface Dashboard {
   readonly close: () => Promise<void>
 }
 
-/** The files of the page by their paths. They contain no data, so they need no secret. */
+/** The static files of the page, by URL path. They contain no data of the peer, so they are served without the secret. */
 const files = new Map([
   ['/', { name: 'index.html', type: 'text/html' }],
   ['/main.js', { name: 'main.js', type: 'text/javascript' }],
@@ -30,7 +30,10 @@ const files = new Map([
   ['/icon.svg', { name: 'icon.svg', type: 'image/svg+xml' }]
 ])
 
-/** The page cannot use the other routes, which call the service, change its configuration or stop the peer. */
+/**
+ * The routes of the control API that the page may use. The other routes are blocked, because they call the service, change its
+ * configuration or stop the peer.
+ */
 const routes = new Set([
   ...['overview', 'status', 'names', 'peers', 'roll-out', 'history', 'why', 'log'].map(name => `GET /v1/${name}`),
   ...['approve', 'hold', 'resume', 'roll-back'].map(name => `POST /v1/${name}`)
@@ -47,7 +50,7 @@ const safetyHeaders = new Map([
   ['cache-control', 'no-store']
 ])
 
-/** Any port is allowed, because an SSH tunnel can have another one. */
+/** Matches the allowed `Host` headers. Any port is allowed, because an SSH tunnel can use a different port. */
 const loopbackHost = /^(127\.0\.0\.1|localhost|\[::1\])(:\d+)?$/
 
 /** Serves the page of a peer on loopback, with a new secret. @throws InstarError `BadInput` if the port cannot be used */
@@ -84,12 +87,12 @@ async function answer(
   const [path = ''] = (asked.url ?? '').split('?')
   response.setHeaders(safetyHeaders)
   const file = asked.method === 'GET' ? files.get(path) : undefined
-  // The secret is no cookie, because a browser sends a cookie to all ports, and so to the programs of other users.
+  // The secret is sent in a header, not in a cookie. A browser sends cookies to all ports of a host, and so also to the programs of other users.
   const hasSecret = timingSafeEqual(
     hash('sha256', authorization, 'buffer'),
     hash('sha256', `Bearer ${secret}`, 'buffer')
   )
-  // Another site can send requests to loopback, and can make its own name resolve to 127.0.0.1.
+  // Check `Host` and `Origin`, because another web site can send requests to loopback, or make its own name resolve to 127.0.0.1 (DNS rebinding).
   if (!loopbackHost.test(host) || origin !== `http://${host}`)
     refuse(response, 403, 'Only the page itself may send requests, and only to 127.0.0.1.')
   else if (file !== undefined) {
@@ -102,7 +105,7 @@ async function answer(
 }
 
 async function forward(asked: IncomingMessage, response: ServerResponse, directory: string): Promise<void> {
-  // The peer has a new secret after each start.
+  // Read the control secret for each request, because the peer creates a new one at each start.
   const { socketPath, authorization } = await readControlAccess(directory)
   const headers = {
     authorization,
@@ -112,7 +115,7 @@ async function forward(asked: IncomingMessage, response: ServerResponse, directo
   const answered = await new Promise<IncomingMessage>((resolve, fail) => {
     const sent = request({ socketPath, method: asked.method, path: asked.url, headers, agent: false }, resolve)
     response.on('close', () => sent.destroy())
-    // A GET is sent without a length, so the peer would read its body as a second request.
+    // Never forward the body of a GET. It would be sent without a length, so the peer would read it as a second request.
     if (asked.method === 'GET') sent.on('error', fail).end()
     else asked.pipe(sent.on('error', fail))
   })

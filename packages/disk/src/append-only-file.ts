@@ -44,7 +44,7 @@ export class AppendOnlyFile {
       await writeSynced(this.#handle, bytes)
     } catch (thrown) {
       this.#isTorn = true
-      // If this fails too, the next operation tries again.
+      // If the truncation fails too, the next operation retries it.
       await this.#removeFailedWrite().catch(() => undefined)
       throw toDiskError(this.path, thrown)
     }
@@ -72,8 +72,8 @@ export class AppendOnlyFile {
   }
 
   /**
-   * After a failed flush, the kernel may report lost bytes as written. All earlier writes were flushed, so only the last one is in doubt,
-   * and the file is sound again without it.
+   * Truncates the file to remove a failed write. After a failed flush, the kernel may report lost bytes as written. All earlier writes were
+   * flushed successfully, so the file is consistent again once the last write is removed.
    */
   async #removeFailedWrite(): Promise<void> {
     const handle = this.#handle

@@ -4,7 +4,10 @@ import { basename, dirname, join, resolve } from 'node:path'
 /** The paths inside the data directory of a peer. */
 export type DataPaths = Readonly<ReturnType<typeof dataPaths>>
 
-/** Resolves the links in `directory`, because the peer follows none on the way to a service's files. */
+/**
+ * Returns the paths inside a peer's data directory. It first resolves symbolic links in `directory`, because the peer refuses to follow
+ * links when it opens a service's files.
+ */
 export function dataPaths(directory: string) {
   const root = realPathOf(resolve(directory))
   return {
@@ -12,46 +15,49 @@ export function dataPaths(directory: string) {
     identityKey: join(root, 'identity.key'),
     /** The format of the directory, and the newest release of Instar that has used it. */
     release: join(root, 'release.json'),
-    /** The launcher's files, which say which delivered release of Instar runs. */
+    /** The folder of the launcher. Its files record which release of Instar to run, among those that updates have delivered. */
     launcher: join(root, 'launcher'),
-    /** Exists from the restart for an update of Instar until its commit or rollback. */
+    /** A file that exists while an update of Instar is on trial: from the restart until the commit or rollback. */
     candidate: join(root, 'launcher', 'candidate'),
-    /** Names the delivered release that the peer has committed. */
+    /** A file that names the release of Instar from the last committed update. */
     currentRelease: join(root, 'launcher', 'current'),
     config: join(root, 'config.json'),
     /** The values of `instar service config --set`, which can be secrets. */
     serviceConfig: join(root, 'service-config.json'),
     /** The ports that the peer has chosen for the endpoints of its programs. */
     ports: join(root, 'ports.json'),
-    /** The addresses that the peer has given to the endpoints of members. */
+    /** The local addresses that this peer has assigned to the endpoints of other members. */
     memberAddresses: join(root, 'member-addresses.json'),
-    /** The folder with the file `{members}`, which the program can read. */
+    /** The folder that contains the list of members. A program finds that file through the placeholder `{members}`. */
     members: join(root, 'members'),
     store: join(root, 'store'),
     journal: join(root, 'journal'),
     bundles: join(root, 'bundles'),
     state: join(root, 'state'),
-    /** Names the data folder if it was adopted in place. */
+    /** A file with the path of the program's data folder, if the peer adopted an existing folder without moving it. */
     stateBinding: join(root, 'state.binding'),
     /** The folder volumes of a program. */
     volumes: join(root, 'volumes'),
-    /** The files of images that do not belong to root. The folder exists once the peer has met a container. */
+    /**
+     * Holds the files from container images that belong to a user other than root. This folder is created when the peer first prepares a
+     * container.
+     */
     images: join(root, 'images'),
-    /** The owners of the files in a backup. After a restore, the peer sets them, and deletes this file. */
+    /** The list of file owners from a backup. After a restore, the peer applies these owners to the files, and deletes the list. */
     owners: join(root, 'owners.jsonl'),
-    /** Says which processes of the last versions have listened on a port. */
+    /** Records which processes of the most recent versions have listened on a port. */
     processes: join(root, 'processes.json'),
     /** The service's home folder in the sandbox. */
     home: join(root, 'home'),
-    /** Exists once the peer has had a sandbox. */
+    /** A marker file that exists once the peer has run with a sandbox. */
     sandboxed: join(root, 'sandboxed'),
     /** The saved rows of a program's own databases. */
     databases: join(root, 'databases'),
-    /** The Idempotency-Keys of HTTP callers, with their answers. */
+    /** The Idempotency-Keys of HTTP callers, with the stored responses. */
     httpKeys: join(root, 'http-keys'),
-    /** The steps of all members through the newest releases. */
+    /** The history of each member's progress through the most recent releases. */
     history: join(root, 'history.json'),
-    /** The events that the command `notify` has got, or has yet to get. */
+    /** The events that were passed to the operator's `notify` command, or still wait to be passed to it. */
     events: join(root, 'events.json'),
     log: join(root, 'log'),
     audit: join(root, 'audit'),
@@ -61,7 +67,7 @@ export function dataPaths(directory: string) {
     commands: join(root, 'commands'),
     /** The temporary folders of rehearsals. They are deleted at each start. */
     scratch: join(root, 'scratch'),
-    /** Exists while a backup replaces the files of the peer. The peer does not start meanwhile. */
+    /** A marker file that exists while a restore replaces the peer's files. The peer refuses to start while it exists. */
     restoring: join(root, 'restoring'),
     genesis: join(root, 'genesis'),
     /** Data that a reset or a restore has moved aside. Only the operator deletes it. */
@@ -79,7 +85,7 @@ export function bundlesFolderOf(dataDirectory: string): string {
   return dataPaths(dataDirectory).bundles
 }
 
-/** Resolves the links in a path, whose end need not exist. */
+/** Resolves the symbolic links in a path. The last components of the path do not need to exist. */
 export function realPathOf(path: string): string {
   return existsSync(path) ? realpathSync.native(path) : join(realPathOf(dirname(path)), basename(path))
 }

@@ -26,7 +26,7 @@ export function toDiskError(path: string, thrown: unknown): InstarError {
   )
 }
 
-/** Whether another process has the database open. */
+/** Whether an error means that another process has the LevelDB database open. */
 export function isLocked(thrown: unknown): boolean {
   return [thrown, (thrown as Error | undefined)?.cause].some(each => errorCodeOf(each) === 'LEVEL_LOCKED')
 }

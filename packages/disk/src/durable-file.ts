@@ -1,4 +1,4 @@
-// Only this file syncs files to disk. A test checks that.
+// All code that syncs files to disk (fsync) is in this module. A test enforces that.
 import { execFile } from 'node:child_process'
 import { constants, open, readdir, rename, rm, type FileHandle } from 'node:fs/promises'
 import { dirname } from 'node:path'
@@ -24,7 +24,7 @@ const singleSyncsMax = 200
 
 /** Syncs a folder with all its files and folders. Does not follow links. */
 export async function syncTree(folder: string): Promise<void> {
-  // The names of a service's files need not be valid UTF-8.
+  // Use buffers for paths, because the names of a service's files may not be valid UTF-8.
   const [paths, folders] = [[Buffer.from(folder)], [Buffer.from(folder)]]
   let mayTryWhole = process.platform === 'linux'
   for (const parent of folders) {
@@ -40,7 +40,10 @@ export async function syncTree(folder: string): Promise<void> {
   for (const path of paths.reverse()) await syncPath(path)
 }
 
-/** Node has no `syncfs`, so this runs the system's command. Returns false if the command is missing or fails. */
+/**
+ * Syncs the whole file system that contains `path`. It runs the `sync` command, because Node has no `syncfs`. Returns false if the command
+ * is missing or fails.
+ */
 export async function maybeSyncFileSystem(path: string): Promise<boolean> {
   return promisify(execFile)('/bin/sync', ['-f', '--', path]).then(
     () => true,
@@ -48,7 +51,7 @@ export async function maybeSyncFileSystem(path: string): Promise<boolean> {
   )
 }
 
-/** Writes a private file in place, and waits until the file and its name are on disk. */
+/** Writes a file in place, and waits until its content and its directory entry are on disk. A new file gets mode 0600. */
 export async function writeFileSynced(path: string, content: Content, flag: 'w' | 'wx' | 'a'): Promise<void> {
   await closing(await open(path, flag, 0o600), file => writeSynced(file, content))
   await syncPath(dirname(path))
@@ -62,7 +65,7 @@ export async function replaceFile(
   temporary = `${path}.new`
 ): Promise<void> {
   const { O_WRONLY, O_CREAT, O_TRUNC, O_NOFOLLOW, O_NONBLOCK } = constants
-  // A service may have put a link or a pipe at the temporary name.
+  // Do not follow links or block on open, because a service may have put a symbolic link or a pipe at the temporary path.
   const file = await open(temporary, O_WRONLY | O_CREAT | O_TRUNC | O_NOFOLLOW | O_NONBLOCK, mode)
   try {
     await closing(file, () => writeSynced(file, content))

@@ -1,25 +1,38 @@
-// The files of a container belong to subordinate ids, and the peer's user cannot read them. A helper process in the containers' user
-// namespace can. Functions that need such files run there instead, as soon as this process has a helper (program/src/helper/file-helper.ts).
+// A container's files belong to subordinate user ids, so the peer's user cannot read them. A helper process in the containers' user
+// namespace can. Once this process has such a helper, functions that need those files run in the helper
+// (program/src/helper/file-helper.ts).
 
 import { errorCodeOf } from '@instar/core'
 
-/** Works on files as the root of the containers. */
+/** A helper process that accesses files as the root user of the containers' user namespace. */
 export interface FileHelper {
-  /** Runs the function with this name in the helper. The arguments can contain callbacks and signals, which last until the result. */
+  /**
+   * Runs the function with this name in the helper process. The arguments can contain callbacks and abort signals, which work until the
+   * call returns.
+   */
   call<T>(name: string, ...args: unknown[]): Promise<T>
-  /** Runs a tool on an open folder, which the tool finds at `/dev/fd/3`. Returns its output, or undefined if it fails. */
+  /**
+   * Runs a command in the containers' user namespace, and passes it an open folder as `/dev/fd/3`. Returns the command's output, or
+   * undefined if it fails.
+   */
   runSync(folder: number, words: readonly string[]): string | undefined
 }
 
-/** Undefined in the helper itself, for root, and while the process has met no container. */
+/**
+ * The file helper of this process. Undefined in the helper itself, in a process that runs as root, and until the process first handles a
+ * container.
+ */
 export let fileHelper: FileHelper | undefined
 
-/** Gives this process its helper. */
+/** Sets the file helper that this process uses for the files of containers. */
 export function setFileHelper(helper: FileHelper): void {
   fileHelper = helper
 }
 
-/** Returns the helper if it may overcome this error. Otherwise throws the error. */
+/**
+ * Returns the file helper, so that the caller can retry there after a permission error. Rethrows any other error, or if this process has no
+ * helper.
+ */
 export function helperFor(error: unknown): FileHelper {
   if (fileHelper === undefined || !['EACCES', 'EPERM'].includes(errorCodeOf(error))) throw error
   return fileHelper

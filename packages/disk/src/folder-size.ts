@@ -5,16 +5,16 @@ import { errorCodeOf } from '@instar/core'
 import { helperFor } from './file-helper.js'
 
 /**
- * Returns the total size of all files in a folder and its subfolders, without their holes. A file with several names counts once. If files
- * appear or disappear in the meantime, they may or may not be included.
+ * Returns the total size of all files in a folder and its subfolders. The holes of sparse files do not count, and a file with several hard
+ * links counts once. Files that are created or deleted during the scan may or may not be included.
  */
 export async function sizeOfFolder(path: string): Promise<number> {
   return (await sizeWithin(path, { left: Infinity })) ?? 0
 }
 
 /**
- * Does the same as {@link sizeOfFolder}. Returns undefined if there are more files than `budget.left`, because counting them would take too
- * long. `seen` collects the files with several names.
+ * Like {@link sizeOfFolder}, but returns undefined if there are more files than `budget.left`, because counting them would take too long.
+ * `seen` collects the inodes of files with several hard links.
  */
 export async function sizeWithin(
   path: string,
@@ -23,7 +23,7 @@ export async function sizeWithin(
 ): Promise<number | undefined> {
   let bytes = 0
   try {
-    // Synchronous calls are several times faster, and each batch of names lets other events run.
+    // Measure each file synchronously, which is several times faster. The event loop still runs between batches of directory entries.
     for await (const each of await opendir(path, { bufferSize: 256 })) {
       if (--budget.left < 0) return undefined
       const inside = join(path, each.name)

@@ -14,7 +14,7 @@ export interface FreeSpaceInit {
 }
 
 const checkEveryMs = { min: 5, max: 500 }
-/** No task writes faster than this. */
+/** An upper bound on how fast a task can write. The monitor uses it to schedule its next check before the free space can run out. */
 const bytesPerMsMax = 4_000_000
 const mebibyte = 1024 * 1024
 

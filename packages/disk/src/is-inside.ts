@@ -1,8 +1,8 @@
 import { isAbsolute, relative, sep } from 'node:path'
 
-/** Whether `path` is `folder`, or lies below it. Compares only the names, so resolve links first. */
+/** Whether `path` is `folder` or is located inside it. It only compares the path strings, so resolve symbolic links first. */
 export function isInside(folder: string, path: string): boolean {
   const way = relative(folder, path)
-  // On Windows, the way to another drive is absolute.
+  // On Windows, `relative` returns an absolute path if the two paths are on different drives.
   return way.split(sep)[0] !== '..' && !isAbsolute(way)
 }

@@ -1,4 +1,4 @@
-// Opens LevelDB only after a check of its files, because LevelDB itself skips damaged data without an error.
+// This entry point opens a LevelDB database only after checking its files, because LevelDB itself skips damaged data without an error.
 export { copyDatabase } from './level/copy-database.js'
 export { holdFiles } from './level/hold-files.js'
 export { readManifest } from './level/manifest.js'

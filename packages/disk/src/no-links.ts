@@ -1,11 +1,12 @@
-// File operations for folders in which a service can write. The service runs in a sandbox, but the peer does not. So a link could lead the
-// peer to its keys, and a pipe could block it for ever.
+// File operations for folders in which a service can write. The service runs in a sandbox, but the peer does not. So the service could
+// plant a symbolic link that points to the peer's keys, or a pipe that blocks the peer for ever.
 //
 // A check before each operation is not enough, because a running service can replace a folder right after the check. So an operation first
-// *pins* its entry: it opens the entry, and asks Linux where the open entry lies. If that is the given path, the path had no link. The
-// operation then works on `/proc/self/fd/<number>`, which stays the same entry whatever the service does.
+// *pins* its file or folder: it opens the entry, and asks Linux for the real path of the descriptor. If that equals the given path, the
+// path contained no link. The operation then uses `/proc/self/fd/<number>`, which refers to the same entry whatever the service does.
 //
-// Callers must resolve the operator's own links first, as `dataPaths` does. Other systems have no sandbox, and get plain operations.
+// Callers must resolve the operator's own links first, as `dataPaths` does. Other operating systems have no sandbox, and use plain file
+// operations.
 
 import {
   closeSync,
@@ -26,14 +27,17 @@ import { helperFor } from './file-helper.js'
 
 type Path = string | Buffer
 
-/** Node's permission model hides `/proc`. A process under that model has no more rights than the service. */
+/**
+ * Whether entries can be pinned through `/proc`. Node's permission model hides `/proc`, but a process under that model needs no protection,
+ * because it has no more rights than the service.
+ */
 const canPin = process.platform === 'linux' && !('permission' in process) && existsSync('/proc/self/fd')
-/** The number is `O_PATH`. With it, opening needs no permission, and has no effect on a pipe or a device. */
+/** The octal constant is Linux's `O_PATH`. With this flag, opening needs no permission on the entry, and has no side effect on a pipe or a device. */
 const pinFlags = 0o10000000 | constants.O_NOFOLLOW
 const textBytesMax = 64 * 1024
 const unlinksAtOnce = 32
 
-/** Operations that throw ELOOP instead of following a link in any part of a path. */
+/** File operations that throw ELOOP instead of following a symbolic link in any part of a path. */
 export const noLinks = {
   on,
   at,
@@ -42,7 +46,7 @@ export const noLinks = {
   text,
   sync: orInHelper('sync', (path: Path) => on(path, syncPath)),
   rename: orInHelper('rename', (from: Path, to: Path) => at(from, source => at(to, target => rename(source, target)))),
-  /** Creates a private file. Fails if the name exists. */
+  /** Creates a file that only its owner can access. Fails if the path already exists. */
   create: async (path: Path, content = ''): Promise<void> =>
     at(path, file => writeFile(file, content, { flag: 'wx', mode: 0o600 })),
   /** Deletes an entry with all its contents, if it exists. */
@@ -55,7 +59,7 @@ export const noLinks = {
   })
 }
 
-/** Lets the helper repeat an operation for which this process lacks the rights. */
+/** Wraps a file operation, so that it is retried in the file helper process if it fails with a permission error. */
 function orInHelper<A extends Path[]>(name: string, work: (...paths: A) => Promise<void>): typeof work {
   return async (...paths) => {
     try {
@@ -66,24 +70,30 @@ function orInHelper<A extends Path[]>(name: string, work: (...paths: A) => Promi
   }
 }
 
-/** Reads in a folder that a container has closed to the peer's user. */
+/** Runs a command through the file helper and returns its output. This reads from a container's folder that the peer's user may not access. */
 function outputOfHelper(error: unknown, folder: Path, words: readonly string[]): string | undefined {
   const helper = helperFor(error)
   return on(folder, pinned => helper.runSync(Number(basename(pinned.toString())), words))
 }
 
-/** Runs `work` on an ordinary file or folder. The path that `work` gets is valid until it returns, or until its promise settles. */
+/**
+ * Pins an ordinary file or folder, checks that its path contains no link, and runs `work` on it. The path that `work` receives is valid
+ * until `work` returns, or until its promise settles.
+ */
 function on<T>(path: Path, work: (pinned: Buffer) => T): T {
   const wanted = toBytes(path)
   return pin(wanted, pinned => {
     const name = wanted.toString('latin1')
-    // Linux adds the suffix if the entry has been deleted or replaced since it was opened.
+    // Linux appends ` (deleted)` to the path if the entry has been deleted or replaced since it was opened.
     if (canPin && ![name, `${name} (deleted)`].includes(readlinkSync(pinned, 'latin1'))) throw refusal(wanted)
     return work(pinned)
   })
 }
 
-/** Runs `work` on a name in a pinned folder. The entry may be a link, so `work` must not follow it: `lstat` is safe, and `chmod` is not. */
+/**
+ * Pins the parent folder of a path, and runs `work` on the entry inside it. The entry itself may be a link, so `work` must not follow it:
+ * `lstat` is safe, but `chmod` is not.
+ */
 function at<T>(path: Path, work: (entry: Buffer) => T): T {
   const bytes = toBytes(path)
   const slash = bytes.lastIndexOf('/')
@@ -92,7 +102,7 @@ function at<T>(path: Path, work: (entry: Buffer) => T): T {
   return canPin ? on(bytes.subarray(0, slash || 1), folder => work(Buffer.concat([folder, name]))) : work(bytes)
 }
 
-/** Creates a private folder and its parents, unless they exist. */
+/** Creates a folder and its missing parents, with access for the owner only. */
 async function makeFolder(path: string): Promise<void> {
   if (existsSync(path)) {
     on(path, () => undefined)
@@ -102,7 +112,7 @@ async function makeFolder(path: string): Promise<void> {
   await at(path, entry => mkdir(entry, { recursive: true, mode: 0o700 }))
 }
 
-/** Lists the names in a folder. A missing folder has none. */
+/** Lists the names in a folder. Returns an empty list if the folder does not exist. */
 function list(path: Path): string[] {
   try {
     return on(path, folder => readdirSync(folder))
@@ -125,7 +135,10 @@ function text(path: Path): string | undefined {
   }
 }
 
-/** Deletes an entry, even if a service has write-protected its folders, or replaces them by links meanwhile. Trusts the entry's parents. */
+/**
+ * Deletes a file or folder recursively, even if a service has write-protected its subfolders, or replaces them with links during the
+ * deletion. The parent folders of the path are not checked for links.
+ */
 export const removeDirectory = orInHelper('removeDirectory', removeEntry)
 
 async function removeEntry(path: Path): Promise<void> {
@@ -147,14 +160,17 @@ async function removeEntries(folder: Buffer): Promise<void> {
   const files = entries.filter(each => !each.isDirectory())
   for (let start = 0; start < files.length; start += unlinksAtOnce) {
     const running = files.slice(start, start + unlinksAtOnce).map(remove)
-    // All must end before the folder is unpinned, because another file can then get its number.
+    // Wait for all deletions, even if one fails. The folder's descriptor is closed afterwards, and its number could then refer to another file.
     await Promise.allSettled(running)
     await Promise.all(running)
   }
   for (const each of entries) if (each.isDirectory()) await remove(each)
 }
 
-/** Like `noLinks.on`, for an entry whose parents no service can replace. */
+/**
+ * Opens a file or folder without following a final link, and runs `work` on the pinned path. Unlike `noLinks.on`, it does not check the
+ * parent folders, so use it only if no service can replace them.
+ */
 export function pin<T>(path: Path, work: (pinned: Buffer) => T): T {
   if (!canPin) return work(Buffer.from(path))
   const descriptor = openSync(path, pinFlags)

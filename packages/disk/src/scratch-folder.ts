@@ -3,7 +3,7 @@ import { join } from 'node:path'
 import { onDisk } from './disk-errors.js'
 import { noLinks } from './no-links.js'
 
-/** Ends the name of each temporary folder. The authors' code can write everywhere in such a folder. */
+/** The suffix of every temporary folder's name. The authors' code may write anywhere inside such a folder. */
 export const scratchSuffix = '.instar-scratch'
 
 /**

@@ -4,7 +4,7 @@ const bucketsPerDoubling = 8
 /** The bucket that ends exactly at `slowCallMs`. The first bucket ends at 1 ms, and the last one at 17 minutes. */
 const middle = 10 * bucketsPerDoubling
 
-/** Counts calls by their duration, in buckets that are 9 % apart. */
+/** A histogram of call latencies. Each bucket ends 9 % later than the previous one. */
 export class CallTimes {
   readonly #counts = new Float64Array(2 * middle + 1)
 
@@ -13,7 +13,7 @@ export class CallTimes {
     this.#counts[index] = (this.#counts[index] ?? 0) + 1
   }
 
-  /** Returns the number of these and the other calls, and the end of the bucket that holds their median. */
+  /** Combines this histogram with another. Returns the total number of calls, and the upper bound of the bucket that contains their median. */
   medianWith(other: CallTimes): { readonly timed: number; readonly medianMs: number } {
     let timed = 0
     const sums = this.#counts.map((count, index) => (timed += count + (other.#counts[index] ?? 0)))

@@ -6,22 +6,26 @@ import type { StateRehearsal, StateRehearsalResult } from './state-rehearsal.js'
 import type { SwitchOptions, SwitchResult } from './switch.js'
 
 /**
- * Runs the service of one peer, as the core orders (§10). One driver runs classes, and one runs programs. Both keep the same record of the
- * state, so `findState` works before the peer knows which driver it needs. A driver reports an unexpected exit as a {@link ServiceExit}.
+ * Runs the service of one peer by carrying out the core's effects (§10). One driver runs classes, and one runs programs. Both store the
+ * state's metadata in the same format, so `findState` works before the peer knows which driver it needs. A driver reports an unexpected
+ * exit as a {@link ServiceExit}.
  */
 export interface Driver extends CallPort {
-  /** Loads the code of these plans in isolation, and runs it on an empty state (§2). No call is affected. @throws InstarError */
+  /**
+   * Loads the code of these plans in isolation, and runs it on an empty state (§2). Calls to the running service are not affected.
+   * @throws InstarError
+   */
   rehearse(plans: readonly HostPlan[], signal: AbortSignal): Promise<CodeFacts>
-  /** Tries an upgrade on a copy of the real state, while the service goes on. Never rejects. */
+  /** Tries an upgrade on a copy of the real state, while the service keeps running. Never rejects. */
   rehearseState(rehearsal: StateRehearsal): Promise<StateRehearsalResult>
   /** Makes the service run this plan. If that fails, the previous plan is served again (P2). Only one switch may run at a time. */
   switchTo(plan: HostPlan, options?: SwitchOptions): Promise<SwitchResult>
   /** Runs a health probe. Never rejects. */
   probe(probe: Probe, signal: AbortSignal): Promise<ProbeOutcome>
   /**
-   * Deletes old states, except those whose generation numbers are in `stay`. Returns the rest, or undefined if the service is down.
-   *
-   * @param isAsked also deletes the copies that only speed up the next release
+   * Deletes old states, except those whose generation numbers are in `stay`. Returns the remaining ones, or undefined if the service is
+   * down.
+   * @param isAsked true if the operator has requested the cleanup. The copies that only speed up the next release are then deleted too.
    */
   keepStates(stay: readonly number[] | 'all', isAsked?: boolean): Promise<readonly OldState[] | undefined>
   /**
@@ -34,15 +38,15 @@ export interface Driver extends CallPort {
     work: () => Promise<T>,
     signal?: AbortSignal
   ): Promise<{ readonly result: T; readonly pauseMs: number }>
-  /** Names the configuration values that the running code would miss or refuse. Undefined if there are none. */
+  /** Describes the configuration values that the running code would find missing or invalid. Returns undefined if there are none. */
   checkConfig(values: ConfigValues): Promise<string | undefined>
   /** Lists the configuration values that the running code does not read. */
   unreadConfig(values: ConfigValues): Promise<readonly string[]>
-  /** Describes the service as it runs. During a switch or a restart, describes it as it ran last. */
+  /** Returns the plan that the service runs. During a switch or a restart, returns the plan that it ran last. */
   lastServed(): Served | undefined
-  /** Ends the service, and reports an exit for which no code is to blame. Does nothing during a switch. */
+  /** Stops the service, and reports an exit that does not count as a crash of any version. Does nothing during a switch. */
   stopService(cause: string): Promise<void>
-  /** Cancels a running switch, and ends the service for good. */
+  /** Cancels a running switch, and stops the service permanently. */
   stop(): Promise<void>
 }
 
@@ -55,7 +59,7 @@ export interface CallPort {
    * @throws CallError, and nothing else
    */
   call(header: HostCallHeader, body: Uint8Array, signal: Cancellation): Promise<Uint8Array>
-  /** Whether the service answers calls. False while calls are queued or refused. */
+  /** Whether the service accepts calls. False while calls are queued or refused. */
   readonly serving: boolean
 }
 
@@ -65,31 +69,34 @@ export type HostCallHeader = CallHeader & {
   readonly caller: string
   /** True if the peer itself makes this call, to check the health of the service (§15). */
   readonly isProbe?: true
-  /** Set for the rerun of a watched query. Returns whether this outcome counts for the version's health, and uses up its quota. */
+  /**
+   * Set only for the rerun of a watched query. Returns whether this outcome counts towards the version's health. Only a limited number of
+   * reruns count, and each call of this function uses up one.
+   */
   readonly takeJudged?: ((outcome: 'success' | 'error') => boolean) | undefined
 }
 
-/** The core's order to probe the service. */
+/** The effect with which the core requests a health probe of the service. */
 export type Probe = Extract<Effect, { effect: 'probe' }>
 
-/** A plan that a driver serves, with the methods of each version and the record of the state. */
+/** A plan that a driver serves, with the methods of each version and the state's metadata. */
 export interface Served {
   readonly plan: HostPlan
   readonly facades: readonly FacadeDescription[]
   readonly meta: StateMeta
 }
 
-/** Code that is loaded in isolation, on an empty state. */
+/** A host process that runs code apart from the real service, on an empty state or a copy. It accepts calls, for example during a rehearsal. */
 export interface Visited extends Pick<CallPort, 'call'>, Pick<Served, 'plan' | 'facades'> {}
 
-/** An unexpected end of the service. The core decides whether it starts again. */
+/** An unexpected exit of the service. The core decides whether to restart it. */
 export interface ServiceExit {
   readonly plan: HostPlan
-  /** A sentence without a full stop. */
+  /** The reason for the exit, as a sentence without a full stop. */
   readonly cause: string
-  /** The process that has ended, if the service is a program with several. */
+  /** The name of the process that has exited, if the service is a program with several processes. */
   readonly process?: string | undefined
-  /** Absent if the service was ended from outside. `suspect` is the revision whose code has failed, and `by` is the call that ran. */
+  /** Absent if the service was terminated from outside. `suspect` is the revision whose code has failed, and `by` is the call that was running. */
   readonly crash?:
     | { readonly suspect?: number | undefined; readonly by?: FailedCall | undefined; readonly isFirstStart?: boolean }
     | undefined

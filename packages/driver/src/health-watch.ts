@@ -32,12 +32,12 @@ export interface CallFailure {
   readonly status?: number | undefined
 }
 
-/** An incoming call. Without a `route`, its method is the route. */
+/** An incoming call. If it has no `route`, its method name is used as the route. */
 interface RoutedCall extends FailedCall, Pick<HostCallHeader, 'takeJudged'> {
   readonly route?: string
 }
 
-/** The outgoing calls of one version's code that have ended since the last tally. */
+/** Counts of the outgoing calls that one version's code has completed since the last report. */
 export interface OutgoingTally extends CallFigures {
   readonly version: number
   readonly lastError: FailedOutgoingCall | undefined
@@ -49,7 +49,7 @@ interface Measured {
   readonly isJudged: boolean
 }
 
-/** The calls that a version answers, and the calls that it makes. */
+/** The call statistics of one version: for the calls that it serves, and for the calls that it makes. */
 interface Windows {
   readonly incoming: CallWindow
   readonly outgoing: CallWindow<FailedOutgoingCall>
@@ -63,7 +63,10 @@ const errorDelayMs = 100
 /** A call that misses its deadline counts as an error if it has run this long. A shorter deadline is the caller's own choice. */
 const hangMs = 5000
 
-/** Counts the service's incoming and outgoing calls. Reports the numbers to the core for as long as the core judges a version. */
+/**
+ * Counts the service's incoming and outgoing calls. Reports the numbers to the core while the core evaluates a version's health, such as
+ * during a trial.
+ */
 export class HealthWatch {
   readonly #init: HealthWatchInit
   /** Counts the calls of the running version and of older ones. */
@@ -93,7 +96,10 @@ export class HealthWatch {
     }, reportEveryMs).unref()
   }
 
-  /** Returns the window that counts a call, if any. Ask when the call begins, so that its answer counts for the version that handled it. */
+  /**
+   * Returns the statistics window that counts a call, if any. Call this when the call begins, so that its response counts for the version
+   * that handled it.
+   */
   windowOf({
     revision,
     method,
@@ -103,7 +109,10 @@ export class HealthWatch {
     return (revision > this.#revision ? this.#simulated.get(revision) : this.#runningAfterWait())?.incoming
   }
 
-  /** Counts the answer to a call. For the error rate, an error that the contract declares is a success, and invalid input is no call. */
+  /**
+   * Counts the response to a call. For the error rate, an error that the contract declares counts as a success, and a call with invalid
+   * input is ignored.
+   */
   answered(window: CallWindow | undefined, call: RoutedCall, elapsedMs: number, failure?: CallFailure): void {
     if (window === undefined || !takeJudged(call, elapsedMs, failure)) return
     const { route = call.method } = call
@@ -113,7 +122,7 @@ export class HealthWatch {
       window.count(1)
       window.countAnswer(elapsedMs, true)
     } else if (!isFaultOfCode(failure, elapsedMs)) {
-      // A program's redirect arrives as `Failed` too.
+      // A program's redirect also arrives as `Failed`, so the HTTP status decides whether the call was accepted.
       const { code, status = 400 } = failure
       if (code === 'Failed') window.count(1)
       if (code === 'Failed' || code === 'InvalidInput') window.countAnswer(elapsedMs, status < 400)
@@ -128,7 +137,10 @@ export class HealthWatch {
     this.#hasChanged = true
   }
 
-  /** Returns a function that counts a new TCP connection. The peer does not know the protocol, so a refusal is never an error. */
+  /**
+   * Returns a function that counts a new TCP connection. It never counts an error, because the peer does not know the protocol and cannot
+   * interpret a rejection.
+   */
   connected(): (elapsedMs: number, isAnswered: boolean) => void {
     const window = this.#runningAfterWait()?.incoming
     return (elapsedMs, isAnswered) => {
@@ -138,7 +150,7 @@ export class HealthWatch {
     }
   }
 
-  /** Counts the time of a slow call whose caller gave up. Otherwise a version that is too slow for all callers would look idle. */
+  /** Records the latency of a slow call whose caller gave up. Otherwise a version that is too slow for all callers would look idle. */
   abandoned(window: CallWindow | undefined, elapsedMs: number): void {
     if (elapsedMs <= slowCallMs) return
     window?.countTime(elapsedMs)
@@ -148,7 +160,7 @@ export class HealthWatch {
   /** Counts outgoing calls that the host with this plan has made. */
   callsEnded(plan: number, { version, calls, errors, lastError }: OutgoingTally): void {
     const { host, running } = this.#init.state()
-    // Around a switch, the calls of one host must not count for the version of the other.
+    // Ignore reports from any host but the current one. During a switch, one host's calls would otherwise count for the other host's version.
     if (host.plan?.plan !== plan) return
     const windows = version > running ? this.#simulated.get(version) : this.#runningAfterWait()
     if (windows === undefined || (errors > 0 && this.excusesFailure())) return
@@ -157,7 +169,10 @@ export class HealthWatch {
     if (errors > 0) this.#reportSoon(errorDelayMs)
   }
 
-  /** Whether a full or missing disk explains a failure that has just happened. If so, the failure must not count, and a trial lasts longer. */
+  /**
+   * Whether a full or missing disk explains a failure that has just happened. If so, the failure must not count, and this method reports
+   * the disk fault to the core, which extends a running trial.
+   */
   excusesFailure(): boolean {
     if (!this.#init.isDiskAtFault()) return false
     this.#hasExcused = true
@@ -188,7 +203,7 @@ export class HealthWatch {
     }
   }
 
-  /** Reports the recent calls of the running version, by which an update of Instar is judged. */
+  /** Reports the recent calls of the running version. The core uses them to evaluate an update of Instar. */
   reportRunning(): void {
     const { incoming, outgoing } = this.#running
     const calls = { ...reportOn(incoming, undefined), outgoing: reportOn(outgoing, undefined) }
@@ -293,7 +308,7 @@ export class CallWindow<Call = FailedCall> {
     this.lastError = lastError ?? this.lastError
   }
 
-  /** Adds an answer to the figures that can make a trial inconclusive. */
+  /** Records a response's latency, and whether the call was accepted. These statistics can make a trial inconclusive. */
   countAnswer(elapsedMs: number, isAccepted: boolean): void {
     this.#current.answers++
     if (isAccepted) this.#current.accepted++
@@ -326,7 +341,10 @@ export class CallWindow<Call = FailedCall> {
   }
 }
 
-/** Returns whether an outcome counts. Of the reruns of a watched query, only some successes and some faults do. */
+/**
+ * Returns whether a call's outcome counts towards the version's health. For reruns of a watched query, only a limited number of successes
+ * and code errors count.
+ */
 function takeJudged(call: RoutedCall, elapsedMs: number, failure: CallFailure | undefined): boolean {
   if (call.takeJudged === undefined) return true
   return failure === undefined

@@ -1,6 +1,6 @@
 const reportEveryMs = 10_000
 
-/** Measures how many calls this peer answers, for schedules that wait for a quiet time. */
+/** Measures how many calls per second this peer serves, for schedules that wait for low load. */
 export class LoadWatch {
   #last: { calls: number; atMs: number }
   #reported = 0

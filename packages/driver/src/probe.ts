@@ -35,7 +35,7 @@ export async function askProbe(
   }
 }
 
-/** Describes a probe that has thrown. */
+/** Converts the error that a probe has thrown into a failed outcome. */
 export function failedProbe(thrown: unknown): ProbeOutcome {
   const code = thrown instanceof CallError ? thrown.code : 'Failed'
   return { of: 'probe', ok: false, code, cause: toReason('probe', messageOf(thrown, 200)) }

@@ -7,7 +7,7 @@ const routesMax = 500
 export class RouteWatch {
   /** The routes that have worked, with the period of their last success, and their errors since then. */
   readonly #working = new RouteTable<{ period: number; errors: number; onlyRedirects: boolean }>(routesMax)
-  /** These are kept apart, so that no flood of other routes evicts them. */
+  /** The failing routes are kept outside the table, so that a flood of other routes cannot evict them. */
   readonly #failing = new Set<string>()
   #period = 0
   #isJudging = false
@@ -16,7 +16,7 @@ export class RouteWatch {
     return [...this.#failing]
   }
 
-  /** Counts from zero, for another version or another attempt. `failingRoute` has failed before a restart of the peer. */
+  /** Resets the error counts for another version or another attempt. `failingRoute` is a route that was already failing before the peer restarted. */
   begin(isJudging: boolean, failingRoute: string | undefined): void {
     this.#period++
     this.#isJudging = isJudging
@@ -25,14 +25,17 @@ export class RouteWatch {
     if (failingRoute !== undefined) this.#failing.add(failingRoute)
   }
 
-  /** Takes the running version as it is. The next version is not blamed for the routes that fail now. */
+  /** Accepts the routes that fail now as the baseline, so that the next version is not blamed for them. */
   accept(): void {
     this.#isJudging = false
     for (const route of this.#failing) this.#working.delete(route)
     this.#failing.clear()
   }
 
-  /** A redirect may only send a stranger to the login. So it counts only on a route that has had no other success. */
+  /**
+   * Records a success. A redirect may only be sending the user to a login page, so it counts only on a route that has had no other kind of
+   * success.
+   */
   succeeded(route: string, isRedirect: boolean): void {
     const entry = this.#working.use(route, createEntry)
     if (isRedirect && !entry.onlyRedirects) return

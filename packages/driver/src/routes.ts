@@ -1,4 +1,4 @@
-// A *route* groups the requests that run the same code, such as `GET /invoices/<n>`. The trial and the replay both judge by route.
+// A *route* groups the requests that run the same code, such as `GET /invoices/<n>`. The trial and the replay both evaluate responses per route.
 
 /** Matches each part of a path that is more than a plain word. A long run of letters, or many capitals, may be a secret. */
 const unusualPart = /(?<![^/.])(?=[^/.]*?(?:[^/.A-Za-z_-]|[A-Za-z]{20})|(?=[^/.]{14})(?:[^/.A-Z]*[A-Z]){4})[^/.]+/g
@@ -13,22 +13,22 @@ export function toPattern(path: string): string {
 
 interface Branch {
   readonly parent: Branch | undefined
-  /** The part of the route that leads here. */
+  /** The path segment that leads from the parent to this branch. */
   readonly name: string
   readonly children: Map<string, Branch>
   uses: number
-  /** The number of the last use, among all uses of the table. */
+  /** The value of the table's use counter when this branch was last used. */
   lastUse: number
   /** Set if a route ends here. Such a branch has no children. */
   route?: string
 }
 
-/** No part of a route contains a slash, so this name marks the end of one. */
+/** The branch name that marks the end of a route. It cannot clash with a path segment, because no segment contains a slash. */
 const endMark = '/'
 
 /**
- * Keeps a value for a limited number of routes. The routes form a tree of paths, and a new one evicts a route from the branch with the most
- * children. So a flood of junk paths, or of pages with names in their paths, mostly evicts its own kind.
+ * A bounded map from routes to values. The routes form a tree of paths. When the map is full, a new route evicts one from the branch with
+ * the most children. So a flood of similar paths, such as junk requests or pages with names in their paths, mostly evicts those same paths.
  */
 export class RouteTable<Value> {
   readonly #routesMax: number
@@ -66,7 +66,7 @@ export class RouteTable<Value> {
     }
   }
 
-  /** Returns the values of all routes. The branches take turns, so that many similar routes do not put a rare one last. */
+  /** Returns the values of all routes, round-robin across the branches, so that many similar routes do not push a rare one to the end. */
   values(): Value[] {
     return routesInTurn(this.#root).map(route => this.get(route) as Value)
   }

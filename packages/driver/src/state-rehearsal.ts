@@ -3,7 +3,7 @@ import { FreeSpaceWatch, spareBytes, type ScratchFolder } from '@instar/disk'
 import type { Logger } from 'pino'
 import { toDriverError } from './switch.js'
 
-/** The order to try an upgrade on a copy of the state. */
+/** A request to rehearse an upgrade on a copy of the state. */
 export interface StateRehearsal extends Omit<RehearsedPlans, 'stateVersion'> {
   readonly signal: AbortSignal
   readonly onProgress: (progress: StateRehearsalProgress) => void
@@ -33,20 +33,20 @@ export interface StateRehearsalReport extends Omit<RehearsedState, 'atMs'> {
   readonly elapsedMs: number
   /** The states whose entries were counted but not validated, because the class cannot decode individual entries. */
   readonly unread: readonly string[]
-  /** The result of rehearsing the reverse transform. `differs` counts the entries or files that it has not brought back. */
+  /** The result of rehearsing the reverse transform. `differs` counts the entries or files that it did not restore to their original content. */
   readonly back?: { readonly pauseMs: number; readonly entries: number; readonly differs: number }
 }
 
 interface CopyPlace {
   readonly scratch: () => ScratchFolder
-  /** Returns further folders whose disks the rehearsal fills. */
+  /** Returns other folders to which the rehearsal writes. Their free space is monitored too. */
   readonly others?: () => readonly string[]
-  /** Returns the size of the state in bytes. Without it, `run` checks the room. */
+  /** Returns the size of the state in bytes. If this function is absent, `run` must check the free space itself. */
   readonly measure?: () => Promise<number>
   readonly log: Pick<Logger, 'warn'>
 }
 
-/** Gives `run` a temporary folder with room for a copy of the state, and stops it before the disk is full. Never rejects. */
+/** Calls `run` with a temporary folder that has space for a copy of the state, and aborts `run` before the disk fills up. Never rejects. */
 export async function rehearseOnCopy(
   { scratch: findScratch, others, measure, log }: CopyPlace,
   rehearsal: StateRehearsal,

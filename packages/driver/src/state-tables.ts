@@ -13,7 +13,7 @@ interface StateTablesInit {
 
 /**
  * Checks the table files of the state database for damage, before a process opens the state. The peer checks all tables when it starts.
- * Before each switch to another host process, it checks the new tables while the old host still answers calls.
+ * Before each switch to another host process, it checks the new tables while the old host still serves calls.
  */
 export class StateTables {
   /** The tables that were found undamaged since the peer started. */

@@ -19,9 +19,12 @@ interface SwitchSuccess {
    * The simulation objects that are still building their own state. Their versions are not served yet. The map changes while the host runs.
    */
   readonly building: ReadonlyMap<number, BuildProgress>
-  /** Whether the switch has begun a first start that outlasts it. The driver reports its outcome later (R25). */
+  /**
+   * Whether the new version's first start, which may include a migration, is still running after the switch. The driver reports its outcome
+   * later (R25).
+   */
   readonly isMigrating?: boolean
-  /** Whether that first start can write data that its snapshot does not cover. */
+  /** Whether the new version's first start can write data outside the snapshot that the switch has taken. */
   readonly writesOutside?: boolean
   readonly timings: SwitchTimings
 }
@@ -40,7 +43,7 @@ interface SwitchFailure {
    * version can then no longer run, and the caller must repeat the switch.
    */
   readonly stateVersion?: number
-  /** The steps that this state has had. */
+  /** The migration steps that have already been applied to this state. */
   readonly steps?: StateMeta['steps']
   readonly timings: SwitchTimings
 }
@@ -56,9 +59,9 @@ interface SwitchTimings {
 export interface StageDetail {
   /** How much of the snapshot has been copied while the old version still serves. */
   readonly snapshotBytes?: number
-  /** Set when the switch begins to wait for requests whose bodies still move. */
+  /** Set when the switch begins to wait for requests whose bodies are still being transferred. */
   readonly awaitsTransfers?: true
-  /** Set while a program starts beside the one that still serves. */
+  /** Set while the new program starts alongside the old one, which still serves. */
   readonly startsBeside?: true
   readonly transform?: { readonly to: number; readonly done?: number; readonly total?: number }
 }
@@ -82,7 +85,7 @@ export class SwitchClock {
     this.#onStage?.(stage, detail)
   }
 
-  /** Notes that callers wait from now on. */
+  /** Records the start of the pause, during which calls wait. */
   hold(): void {
     this.#heldMs ??= performance.now()
   }
@@ -92,7 +95,10 @@ export class SwitchClock {
   }
 }
 
-/** Gives an unexpected error of a switch or a rehearsal a code. Only `HostFailed` blames the version. */
+/**
+ * Converts an unexpected error of a switch or a rehearsal to an `InstarError`. Among the codes that it assigns, only `HostFailed` blames
+ * the version.
+ */
 export function toDriverError(thrown: unknown, signal: AbortSignal): InstarError {
   if (thrown instanceof InstarError) return thrown
   if (machineFaultIn(thrown) !== undefined)

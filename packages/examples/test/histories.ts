@@ -7,9 +7,9 @@ import { join } from 'node:path'
 
 export type Versions = readonly [ClassDefinition, ...UpgradeDefinition[]]
 
-/** A reference model that computes the expected answer to any call at any version (R9). */
+/** A reference model that computes the expected result of any call at any version (R9). */
 export interface Reference {
-  /** Returns the right answer, or `'Failed'` if the call must fail with that error. */
+  /** Returns the correct result, or `'Failed'` if the call must fail with that error. */
   call(version: number, method: string, args: readonly unknown[]): unknown
   /**
    * Removes the data that only this version can express. A peer loses that data if it stops serving the version before upgrading to it
@@ -54,9 +54,8 @@ export function steps(...written: ReadonlyArray<Event | readonly [version: numbe
 }
 
 /**
- * Runs a history and compares every answer with that of the simple model (R7, R8, R10).
- *
- * @returns the steps up to the first wrong answer, or undefined if all answers were right
+ * Runs a history, and compares every result with that of the reference model (R7, R8, R10).
+ * @returns a transcript of the steps up to the first wrong result, or undefined if all results were correct
  */
 export async function flawOf(example: Example, history: readonly Step[]): Promise<string | undefined> {
   const { versions } = example

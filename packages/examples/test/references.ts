@@ -2,7 +2,7 @@ import fc from 'fast-check'
 import { colours, defaultMode, everyone, type Acl, type Colour, type Mode } from '../src/index.js'
 import type { Call, Reference } from './histories.js'
 
-/** Computes the expected answers for the integer set (reference example A), by storing the colour of each element. */
+/** Computes the expected results for the integer set (reference example A), by storing the colour of each element. */
 class ColouredIntegers implements Reference {
   readonly #items = new Map<number, Colour>()
 
@@ -64,7 +64,7 @@ function callOf(method: string, ...args: Array<fc.Arbitrary<unknown>>): fc.Arbit
 }
 
 /**
- * Computes the expected answers for the file permissions (reference example B), by storing each file's access control list. Version 1 uses
+ * Computes the expected results for the file permissions (reference example B), by storing each file's access control list. Version 1 uses
  * only the entries of the owner and of `everyone`.
  */
 class FilesWithLists implements Reference {

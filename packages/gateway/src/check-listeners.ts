@@ -1,7 +1,8 @@
-// Sends the service's check through each listener with each kind of access, during the trial of an update of Instar.
+// Tests the peer's listeners during the trial of an update of Instar. It sends the service's health check through each listener, once for
+// each kind of caller.
 //
-// A listener fails only if the service passes the same check without it. So a service that is broken, or that refuses the check, never
-// counts against the update, and the previous release need not have measured anything.
+// A listener fails only if the service passes the same check when it is called directly. So a service that is broken, or that rejects the
+// check, never counts against the update. No baseline from the previous release is needed.
 
 import { type OutgoingHttpHeaders, get, type IncomingMessage, type RequestOptions } from 'node:http'
 import { once } from 'node:events'
@@ -13,20 +14,23 @@ import { askGrpcHealth } from '@instar/simulator-runtime/host'
 import { ownCheckMark } from './http/headers.js'
 import type { HttpSettings } from './http/settings.js'
 
-/** A listener, and the way to the service behind it. */
+/** A listener to test, and how to reach its upstream service directly. */
 export interface CheckedListener extends AccessRules {
-  /** The version that each request names, if any. */
+  /** The version that each check request sends in the header `instar-version`, if any. */
   readonly version?: number | undefined
-  /** The address of the program, or a function that says whether the class answers the check. */
+  /** The address of the program, or a function that returns whether the class passes the check. */
   readonly service: { readonly host: string; readonly port: number } | (() => Promise<boolean>)
 }
 
 const triesMax = 3
 const answerMs = 5000
-/** A TCP server that has neither spoken nor closed the connection after this time waits for its caller. */
+/** If a TCP server has neither sent data nor closed the connection after this time, it is assumed to wait for the client to send first. */
 const greetingMs = 1000
 
-/** Returns how the listener has failed three times in a row, or undefined if it works or the service gives no evidence. */
+/**
+ * Checks a listener, with up to three attempts. Returns the last failure if all attempts fail. Returns undefined if the listener works, or
+ * if the service itself fails the check.
+ */
 export async function checkListener(listener: CheckedListener, signal: AbortSignal): Promise<string | undefined> {
   const { protocol, hostname, port } = new URL(listener.url)
   const host = { '0.0.0.0': '127.0.0.1', '[::]': '::1' }[hostname] ?? hostname.replace(/^\[|\]$/g, '')
@@ -52,7 +56,7 @@ async function checkHttp(listener: CheckedListener, address: Address): Promise<s
         )
   const own = defined({ 'instar-version': version, 'instar-check': ownCheckMark })
   for (const kind of kindsOfAccess(listener)) {
-    // Ask the service first. Its error would otherwise count as a failed call of the trial.
+    // Check the service directly first. Through the listener, an error of the service would count as a failed call in the trial.
     if (!(await isServing(kind))) continue
     const request = {
       method: kind.method,
@@ -72,7 +76,7 @@ function flawOf(
   { statusCode = 500, headers }: Answer,
   { excused = [], headers: sent }: KindOfAccess
 ): string | undefined {
-  // The listener adds this header only to the answers of the service.
+  // The listener adds `instar-version` only to responses that come from the service, and not to its own errors.
   if (!('instar-version' in headers) && !excused.includes(statusCode)) return `it answered with status ${statusCode}`
   const isAllowed = sent?.origin === undefined || sent.origin === headers['access-control-allow-origin']
   return isAllowed ? undefined : 'its answer did not allow the origin'
@@ -89,7 +93,7 @@ async function askHttp(address: Address, options: Request): Promise<Answer> {
     const [answer] = (await once(request, 'response')) as [IncomingMessage]
     return answer
   } finally {
-    // Ending the request early makes it report an error.
+    // Destroying the request before the response has ended emits an error, which is ignored.
     request.on('error', () => undefined).destroy()
   }
 }
@@ -112,33 +116,33 @@ function greet(address: Address, waitMs: number): Promise<'spoke' | 'silent' | '
   }).finally(() => socket.destroy())
 }
 
-// Lists the kinds of access that an HTTP or gRPC listener must accept, for the trial of an update of Instar.
+// Lists the kinds of caller that an HTTP or gRPC listener must accept, for the trial of an update of Instar.
 //
-// The list follows from the operator's settings, so the previous release need not have recorded anything. It repeats the rules of
-// `http/access.ts` on purpose: a mistake in shared code would also remove the check that finds it.
+// The list is derived from the operator's settings, so the previous release need not have recorded anything. It duplicates the rules of
+// `http/access.ts` on purpose: with shared code, one bug would break both the listener and its check.
 
 /** A listener with the operator's rules for its callers. */
 interface AccessRules extends Pick<HttpSettings, 'public' | 'requireToken' | 'origins'> {
-  /** `http://host:port` or `tcp://host:port`. */
+  /** The listener's URL: `http://host:port` or `tcp://host:port`. */
   readonly url: string
   /** The path of the check, for HTTP. */
   readonly path: string
-  /** Whether the check is a call of gRPC's health service. A program that lacks the service still answers it. */
+  /** Whether the check is a call of gRPC's health service. A program that lacks this service still responds with a status. */
   readonly isGrpc?: boolean
-  /** The secret of a token that may read. */
+  /** The secret of a read-only token. */
   readonly secret: string
 }
 
-/** The request of one kind of caller. */
+/** A test request that imitates one kind of caller, such as a local caller or a web page. */
 interface KindOfAccess {
-  /** Other peers can read the name, so it contains no setting. */
+  /** The name in failure messages. Other peers can read it, so it must not contain any of the operator's settings. */
   readonly name: string
   readonly method?: string
   readonly path?: string
-  /** The headers that reach the service too. */
+  /** The headers that are also sent in the direct check of the service. */
   readonly headers?: OutgoingHttpHeaders
   readonly credential?: OutgoingHttpHeaders
-  /** The statuses with which a sound listener may answer in place of the service. */
+  /** The statuses that a working listener may return by itself, without reaching the service. */
   readonly excused?: readonly number[]
 }
 
@@ -146,10 +150,11 @@ interface KindOfAccess {
 export function kindsOfAccess({ url, path, isGrpc, secret, ...rules }: AccessRules): KindOfAccess[] {
   const token = { name: 'a caller with Instar-Token', credential: { 'instar-token': secret } }
   const bearer = { name: 'a caller with a bearer token', credential: { authorization: `Bearer ${secret}` } }
-  // Real callers without a token share the check's limits, and may have used them up.
+  // The check shares its limits with real callers that have no token. They may have exhausted the limits, so 429 and 503 are accepted.
   const local = { name: 'a local caller without a token', excused: [429, 503] }
   const stranger = { ...local, name: 'a public caller' }
-  // Instar's own paths are not public. At another path, status 404 shows that the listener has admitted the caller.
+  // Paths under `/.instar/` always need a token, so the public caller requests another path. Status 404 there shows that the listener has
+  // admitted the caller.
   if (path.startsWith('/.instar/')) Object.assign(stranger, { path: '/instar-check', excused: [404, ...local.excused] })
   const takesLocal = rules.requireToken !== true && /^http:\/\/(127\.|0\.0\.0\.0:|\[::1?\])/.test(url)
   const direct = [token, bearer, ...(takesLocal ? [local] : []), ...(rules.public === true ? [stranger] : [])]

@@ -1,4 +1,4 @@
-// The commands that control a peer need these parts, and must not load libp2p.
+// The entry point for the CLI commands that control a peer. It exports only modules that do not load libp2p.
 
 export { isLoopback, isLoopbackHost, listenAt, parseListenAddress, type ListenAddress } from './http/listen-address.js'
 export { toJsonText } from './http/reply.js'

@@ -25,19 +25,19 @@ const retryMs = 5000
 const hostsWithLoopback = ['0.0.0.0', '::', '127.0.0.1']
 
 /**
- * Keeps a listener open for each endpoint that passes through the peer, at the operator's address. A listener outlasts switches and
- * restarts of the program, so that its callers can wait.
+ * Keeps a listener open for each endpoint that the peer proxies, at the address that the operator has bound. A listener stays open while
+ * the program switches or restarts, so that its callers can wait.
  */
 export class EndpointListeners {
   /** The URLs of `--http` and `--tcp`, which lead to the main endpoint. */
   mainUrls: readonly string[] = []
-  /** The URLs of the setting `http.versions`, which lead there too. */
+  /** The URLs of the setting `http.versions`, which also lead to the main endpoint. */
   versionUrls: readonly string[] = []
   readonly #init: EndpointListenersInit
   readonly #open = new Map<string, { readonly endpoint: BoundEndpoint; readonly listener: RunningListener }>()
   #program: ProgramPlan | undefined
   #endpoints: readonly BoundEndpoint[] = []
-  /** One sentence for each binding at which the peer does not listen. */
+  /** One error message for each bound endpoint whose listener could not start. */
   problems: readonly string[] = []
   readonly #inTurn = pLimit(1)
   #retry: NodeJS.Timeout | undefined
@@ -47,7 +47,7 @@ export class EndpointListeners {
     this.#init = init
   }
 
-  /** Opens and closes listeners to suit the program that starts next. Never rejects. */
+  /** Opens and closes listeners so that they match the endpoints of the program that starts next. Never rejects. */
   follow(program: ProgramPlan | undefined, endpoints: readonly BoundEndpoint[]): Promise<void> {
     this.#program = program
     this.#endpoints = endpoints
@@ -64,13 +64,13 @@ export class EndpointListeners {
       name,
       kind,
       port,
-      // Without the placeholder, the program chooses its own address.
+      // If neither the command nor the environment uses the `{<endpoint>.host}` placeholder, the program chooses its own address.
       ...defined({ host: run.includes(`{${name}.host}`) ? host : undefined }),
       listeners: name === mainEndpoint ? [...this.mainUrls] : [this.#open.get(name)?.listener.url ?? []].flat()
     }))
   }
 
-  /** Refuses values with which the running program would lose an endpoint. @throws InstarError BadInput */
+  /** Checks that each endpoint of the running program can be bound with these configuration values. @throws InstarError BadInput */
   async assertBindable(values: ConfigValues): Promise<void> {
     if (this.#program === undefined) return
     const endpoints = await this.#init.ports.bind(this.#program, values, hasSecondPorts(this.#endpoints))
@@ -107,7 +107,7 @@ export class EndpointListeners {
     this.#init.onChange()
   }
 
-  /** Returns the problem if the listener cannot start. */
+  /** Starts the endpoint's listener if it needs one. Returns an error message if the listener cannot start. */
   async #maybeListen(endpoint: BoundEndpoint): Promise<string | undefined> {
     const { name, binding } = endpoint
     if (binding === undefined || isDirect(endpoint) || this.#open.has(name)) return undefined
@@ -139,7 +139,7 @@ function flawOfBinding(endpoint: BoundEndpoint, all: readonly BoundEndpoint[]): 
 async function whyNotMovable(endpoint: BoundEndpoint, before: BoundEndpoint | undefined): Promise<string | undefined> {
   const { name, kind, binding = endpoint } = endpoint
   for (const { host, port } of [endpoint, binding]) {
-    // If the endpoint has this port already, test only the host.
+    // If the endpoint itself already occupies this port, test only the host, with port 0.
     const isOwn = port === before?.port || port === before?.binding?.port
     const obstacle = await whyNotFree({ kind, host, port: isOwn ? 0 : port })
     if (obstacle !== undefined)

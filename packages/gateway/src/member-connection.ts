@@ -6,11 +6,14 @@ import type { TunnelSocket } from '@instar/rpc'
 export interface MemberConnection {
   /** The id of the calling member. */
   readonly peer: string
-  /** Whether that is this peer. */
+  /** Whether the calling member is this peer itself. */
   readonly isSelf: boolean
-  /** Call `socket.report` before each answer that counts for the caller's error rate. */
+  /** Call `socket.report` before each response that counts in the caller's error rate. */
   readonly socket: TunnelSocket
-  /** Returns the served version that has the caller's contract. Ask for each call. @throws CallError if there is none */
+  /**
+   * Returns the served version that has the caller's contract. Call it again for each request, because the result can change.
+   * @throws CallError if there is none
+   */
   readonly version: () => number
 }
 
@@ -20,9 +23,9 @@ export interface MemberServer {
   stop(): Promise<void>
 }
 
-/** What the calls between members need for one kind of endpoint. */
+/** How one kind of endpoint, such as HTTP or gRPC, serves and rejects connections between members. */
 export interface MemberProtocol {
   serve(endpoint: string): MemberServer
-  /** Answers the local program in its own protocol, because its connection has not reached the member. The socket is paused. */
+  /** Sends an error to the local program in its own protocol, when its connection could not reach the member. The socket is paused. */
   refuse(socket: Socket, error: CallError): void
 }

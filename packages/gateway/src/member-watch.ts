@@ -15,7 +15,7 @@ export interface MemberWatchInit {
   readonly state: () => Pick<PeerState, 'config' | 'log' | 'roster'> & { readonly isLoadingRoster?: boolean }
   readonly ownAdmission: () => Admission
   readonly now: () => Now
-  /** Runs when `current` has a new result. */
+  /** Runs when the result of `encodedMembers` has changed. */
   readonly onChange: () => void
   /** Stops the watch. */
   readonly signal: AbortSignal
@@ -23,7 +23,7 @@ export interface MemberWatchInit {
 
 /** Certificates expire without any event, so the watch also checks at this interval. */
 const scanEveryMs = 1000
-/** The pause before a scan grows with the roster, so that scans take the same small share of the time in a network of any size. */
+/** The delay before a scan grows with the size of the roster, so that scans use the same small share of CPU time in any network. */
 const pauseMsPerPeer = 3
 
 const noLabels = {}
@@ -32,12 +32,12 @@ const noLabels = {}
 export interface FoundMember {
   /** The name of the class in the member's certificate. */
   readonly className: string
-  /** The name that its operator has given to the member. */
+  /** The member's name, as chosen by its operator. */
   readonly name: string | undefined
   readonly member: ListedMember
 }
 
-/** The other members. The result holds for this log and roster, until the next certificate begins or ends. */
+/** The cached result of a scan for the other members. It is valid until the log or the roster changes, or a certificate begins or expires. */
 interface Scan {
   readonly found: FoundMember[]
   readonly log: VersionLog
@@ -60,14 +60,15 @@ export class MemberWatch {
     this.#init = init
   }
 
-  /** Returns the encoded list for a host, or an empty text while the roster is being loaded. The first call starts the watch. */
+  /** Returns the encoded list for a host, or an empty string while the roster is being loaded. The first call starts the watch. */
   current(): string {
     if (this.#init.state().isLoadingRoster === true) {
-      // The first call after the load must scan at once.
+      // Clear the cached log, so that the first call after the roster has loaded scans immediately.
       this.#log = undefined
       return ''
     }
-    // A new version can bring a new name of a class, which its code must find from the start.
+    // Rescan immediately when the log has changed. A new version can rename a class, and its code must find the members under that name
+    // when it starts.
     if (this.#log !== this.#init.state().log) this.#scan()
     return this.#encoded
   }
@@ -78,7 +79,7 @@ export class MemberWatch {
     return this.#found
   }
 
-  /** Notes that the roster may have changed. */
+  /** Schedules a scan, because the roster may have changed. */
   changed(): void {
     if (this.#log !== undefined) this.#scanAfter(0)
   }
@@ -141,7 +142,10 @@ export class MemberWatch {
   }
 }
 
-/** Compares labels by identity, because the roster keeps the same object while they stay equal. */
+/**
+ * Whether two entries describe a member identically. Labels are compared by identity, because the roster reuses their object while they
+ * stay equal.
+ */
 function isSame({ className, name, member }: FoundMember, other: FoundMember | undefined): boolean {
   if (other?.className !== className || other.name !== name) return false
   const { id, labels, groups, isReachable } = other.member

@@ -1,8 +1,8 @@
-// Passes TCP connections to the running program, for servers that do not speak HTTP/1.1.
+// Proxies TCP connections to the running program, for servers that do not speak HTTP/1.1.
 //
-// The peer does not know the protocol, so it never repeats bytes and cannot move a connection to the next version. During a switch, a new
-// connection waits until the next program is ready. An open connection is reset at a quiet moment, and its client must connect again.
-// A quiet connection may be a stalled transfer, so the peer never ends a connection cleanly by itself.
+// The peer does not know the protocol, so it never resends bytes and cannot move a connection to the next version. During a switch, a new
+// connection waits until the next program is ready. An open connection is reset once it is idle, and its client must reconnect. An idle
+// connection may be a stalled transfer, which a clean close would make look complete. So the peer always resets.
 
 import { once } from 'node:events'
 import { connect, createServer, type Server, type Socket } from 'node:net'
@@ -45,7 +45,7 @@ export interface TcpListenerInit {
   readonly gate: Pick<ProgramGate, 'enter' | 'opened'>
   /** How long a new connection may wait for the program. */
   readonly holdMs: number
-  /** Returns the reason why the peer must not pass connections on, if there is one. */
+  /** Returns the reason why the peer must reject connections, if there is one. */
   readonly refusal: () => string | undefined
   readonly log: Pick<Logger, 'warn'>
   /** The maximum number of open connections. Default: 8,192. */
@@ -54,9 +54,9 @@ export interface TcpListenerInit {
 
 const connectionsMax = 8192
 const retryMs = 50
-/** At a switch, a connection is reset once the program has sent the last bytes and this time has passed. */
+/** During a switch, a connection is reset once it has been idle for this long after the program's last bytes. */
 const quietMs = 250
-/** At a switch, a connection that never becomes quiet is reset after this time. */
+/** During a switch, a connection that never becomes idle is reset after this time. */
 const closingMs = 1000
 const socketOptions = { allowHalfOpen: true, noDelay: true, keepAlive: true, keepAliveInitialDelay: 60_000 }
 
@@ -76,7 +76,7 @@ export class TcpListener {
     this.#bound = boundConnections(this.#server, init.connectionsMax ?? connectionsMax, resetSocket)
   }
 
-  /** Returns the URL of the listener. @throws InstarError PortInUse, BadConfig */
+  /** Starts listening, and returns the URL of the listener. @throws InstarError PortInUse, BadConfig */
   async start(): Promise<string> {
     const at = parseListenAddress(this.#init.settings.address, 'tcp')
     this.url = await listenAt(this.#server, at, 'tcp', this.#init.endpoint)
@@ -110,7 +110,7 @@ export class TcpListener {
     const refusal = await this.#passOn(caller, waiting.signal)
     clearTimeout(timer)
     if (caller.destroyed) return
-    // Log a reason only once in a row, so that callers cannot fill the log.
+    // Do not log the same reason twice in a row, so that callers cannot flood the log.
     if (refusal !== undefined && refusal !== this.#lastRefusal)
       this.#init.log.warn(`closing TCP connections: ${refusal}`)
     this.#lastRefusal = refusal
@@ -141,10 +141,10 @@ type Count = ReturnType<HealthWatch['connected']>
 class Relay {
   readonly #caller: Socket
   #program: Socket | undefined
-  /** When the program last sent bytes. Infinity if the caller has sent bytes since then, and may be waiting for an answer. */
+  /** When the program last sent bytes. Infinity if the caller has sent bytes since then, and may be waiting for a response. */
   #quietSinceMs = performance.now()
   #closing: NodeJS.Timeout | undefined
-  /** Counts the connection for the trial. Undefined once that is done. */
+  /** Records the connection's outcome for the trial. Undefined once that is done. */
   #count: Count | undefined
   #askedMs = performance.now()
 
@@ -153,7 +153,7 @@ class Relay {
     this.#caller = caller
   }
 
-  /** Returns whether the program has accepted the connection. Releases the lease when that connection closes. */
+  /** Connects to the program, and returns whether it has accepted the connection. Releases the lease when that connection closes. */
   async open(lease: ProgramLease, signal: AbortSignal): Promise<boolean> {
     const caller = this.#caller
     const program = (this.#program = connect({ host: '127.0.0.1', port: lease.port, ...socketOptions }))
@@ -165,7 +165,7 @@ class Relay {
     try {
       await once(program, 'connect', { signal })
     } catch {
-      // The listener tries again, and reports a lasting failure.
+      // The error can be dropped: the listener retries, and reports a failure if no attempt succeeds in time.
       resetSocket(program)
       return false
     }
@@ -174,7 +174,7 @@ class Relay {
       this.#quietSinceMs = Infinity
       this.#askedMs = performance.now()
     })
-    // The program refuses a caller if it ends the connection first, and has sent nothing.
+    // If the program closes the connection before the caller does, and has sent nothing, that counts as a rejection.
     for (const event of ['end', 'error']) program.on(event, () => caller.readable && this.#settle(false))
     program.on('data', () => {
       this.#quietSinceMs = performance.now()
@@ -193,7 +193,7 @@ class Relay {
 
   cut(): void {
     this.#count = undefined
-    // The error makes `open` try again with the next program.
+    // This error makes `open` return false, so that the listener retries with the next program.
     if (this.#program?.connecting === true) this.#program.destroy(new Error('the program is being stopped'))
     else if (this.#program !== undefined) resetSocket(this.#program)
   }

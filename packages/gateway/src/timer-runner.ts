@@ -36,7 +36,7 @@ export interface TimerRunnerInit {
 const pollEveryMs = 1000
 
 /**
- * Runs due timers: commands one at a time, and flows beside them. They are treated like client calls. They wait during a host switch, count
+ * Runs due timers: commands sequentially, and flows concurrently. They are treated like client calls. They wait during a host switch, count
  * in a version's health statistics, and are temporarily banned if they crash the host.
  */
 export class TimerRunner {
@@ -92,7 +92,7 @@ export class TimerRunner {
     return nextMs
   }
 
-  /** Resolves when the next timer may run. */
+  /** Runs one timer. Resolves when the next timer may start: after a command has finished, or when there is capacity for another flow. */
   async #run({ name, method, caller, attempts, revision: asked }: TimerInfo): Promise<void> {
     const { engine, signal, host, log } = this.#init
     const route = routeOf(engine, asked)
@@ -126,7 +126,7 @@ export function routeOf(engine: Routing, revision: number): VersionRoute | undef
   if (revision === anyRevision) return served.find(each => each.version === running)
   const own = served.find(each => each.revision === revision)
   if (own !== undefined) return own
-  // A repair can keep a contract or bring it back, and still have another revision number.
+  // Fall back to a served version with the same contract. A repair can keep or restore a contract, and still have a different revision number.
   const first = entries.find(each => each.version === revision)
   return first && served.findLast(each => contractIdOf(log, each) === contractIdOf(log, first))
 }

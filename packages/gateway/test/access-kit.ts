@@ -5,7 +5,7 @@ import { restoreTrust, type AdmissionChange } from '@instar/signer'
 import { makeNetwork } from '../../network/test/authors.js'
 import { Access } from '../src/access/access.js'
 
-/** Creates the access rules of a peer in a new network, with really signed admission documents and a clock that the test can move. */
+/** Creates the access control of a peer in a new network. It uses admission documents with real signatures, and a clock that the test can advance. */
 export async function createAccess(isPublic = false) {
   const network = await makeNetwork()
   const documents = [...network.documents]
@@ -23,7 +23,7 @@ export async function createAccess(isPublic = false) {
     trusted = restoreTrust(network.network, documents)
   }
   const tokens = {
-    /** The token is valid for an hour. */
+    /** Creates a token that is valid for an hour, and returns its secret. */
     async create(terms: Omit<Token, 'key' | 'expires'>) {
       const secret = createTokenSecret()
       const expires = new Date(Date.now() + 3_600_000).toISOString()

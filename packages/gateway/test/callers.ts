@@ -1,4 +1,4 @@
-// Peers that only make and answer calls. They use real connections and a fake host. The test defines the host's answers.
+// Test peers that only make and serve calls. They use real connections and a fake host, whose responses the test defines.
 
 import type { Routes, VersionLog } from '@instar/core'
 import type { HostCallHeader, CallPort } from '@instar/driver'

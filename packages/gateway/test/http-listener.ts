@@ -28,15 +28,15 @@ interface Options extends Partial<HttpLimits> {
   readonly holdMs?: number
   readonly sample?: ReadSample
   readonly refusal?: CallError
-  /** Default: the program answers with the request's URL and headers. */
+  /** The request handler of the fake program. By default, it responds with the request's URL and headers. */
   readonly program?: RequestListener
-  /** The port of a gRPC server that acts as the program instead. */
+  /** If set, a gRPC server on this port acts as the program, instead of the HTTP server. */
   readonly grpcPort?: number
-  /** Default: version 1, with two routes. */
+  /** The versions and routes that the peer serves. Default: version 1, with two routes. */
   readonly serving?: Served
-  /** Acts as the host. */
+  /** Handles the calls that would go to the host process. */
   readonly router?: Router
-  /** With it, the service is a class. */
+  /** Opens subscriptions. If this is set, the listener treats the service as a class, and otherwise as a program. */
   readonly subscribe?: Subscribe
 }
 

@@ -6,7 +6,7 @@ import type { Delivery, Subscribe, WatchRequest } from '../src/rpc/watch/subscri
 interface FakeSubscription {
   readonly request: WatchRequest
   isClosed: boolean
-  /** Replaces the waiting delivery with a value or a `CallError`. */
+  /** Sets the subscription's next delivery to a value or a `CallError`. It replaces a delivery that has not been taken yet. */
   push(value: unknown, options?: { id?: string; isReset?: boolean }): void
 }
 
@@ -31,7 +31,7 @@ export function createSubscriptions() {
   return { all, subscribe, opened }
 }
 
-/** Returns the routes of the versions from 1 on. Each entry has the revision of a version's contract, and its state. */
+/** Builds the routes for versions 1, 2 and so on. Each argument gives one version's contract revision and its state, which defaults to `served`. */
 export function toRoutes(...versions: Array<[revision: number, state?: VersionRoute['state']]>) {
   const entries = versions.map(([revision, state = 'served'], at) => ({
     version: at + 1,

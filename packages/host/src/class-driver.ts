@@ -19,7 +19,7 @@ import { addQueryReplay } from './rehearsal/replay-queries.js'
 import { HostManager } from './supervisor/host-manager.js'
 import type { HostManagerInit } from './supervisor/host-options.js'
 
-/** Runs a class as the service of a peer. One host process serves calls, and further ones rehearse. */
+/** Runs a class as the service of a peer. One host process serves calls, and separate host processes run the rehearsals. */
 export class ClassDriver extends HostManager implements Driver {
   readonly #init: HostManagerInit
 
@@ -29,7 +29,7 @@ export class ClassDriver extends HostManager implements Driver {
   }
 
   async rehearse(plans: readonly HostPlan[], signal: AbortSignal): Promise<CodeFacts> {
-    // `instar dev` has just loaded the patch, and its author waits for it.
+    // Skip the rehearsal of a patch under `instar dev`, which has just loaded the same code while the author waits.
     if (this.#init.dev !== undefined && plans.every(isOnlyCode)) return {}
     const newest = Math.max(...plans.map(each => each.object.version))
     const found = await rehearse(
@@ -50,7 +50,7 @@ export class ClassDriver extends HostManager implements Driver {
       ...rehearsal,
       stateDirectory,
       ...(watch && { watch }),
-      // The data of `instar dev` is only for tests, so a loss must not stop its author.
+      // Under `instar dev`, skip the check for lost data. That data is only for tests, so a loss must not block the author.
       ...(dev === undefined && defined({ counts })),
       running: keepsState(plan) ? serving : undefined,
       log: log.child({ rehearsal: plan.object.version }),
@@ -59,7 +59,7 @@ export class ClassDriver extends HostManager implements Driver {
     const result =
       skipsEntries && serving ? toEmptyResult(serving) : await (isSample ? replaySample : rehearseState)(init)
     if (!result.ok || !replays || serving === undefined) return result
-    // A fault of a later version's simulation object must not stop this version.
+    // Skip the queries of later versions, because a fault in a later version's simulation object must not stop this version.
     const queries = sample?.reads().filter(each => each.revision <= plan.object.revision) ?? []
     return addQueryReplay({ ...init, peer, members, serving, queries }, result.report)
   }
@@ -68,7 +68,11 @@ export class ClassDriver extends HostManager implements Driver {
     return askProbe(this, this.#init.peer ?? '', probe, signal)
   }
 
-  /** Loads the code of a plan in isolation, on an empty state, for the time of `work`. `isMuted` drops its output and errors. @throws InstarError */
+  /**
+   * Loads the code of a plan in isolation, on an empty state, and keeps it running until `work` ends. `isMuted` drops its output and
+   * errors.
+   * @throws InstarError
+   */
   async visit<T>(
     plan: HostPlan,
     signal: AbortSignal,
@@ -102,7 +106,7 @@ function isOnlyCode(plan: HostPlan): boolean {
   return plan.past.length + plan.future.length === 0 && keepsState(plan)
 }
 
-/** Returns the result of a rehearsal that has nothing to do before its replay of queries. */
+/** Returns an empty, successful result for a rehearsal that consists only of the replay of queries. */
 function toEmptyResult({ object }: HostPlan): StateRehearsalResult {
   const report = { ...unmeasured, stateVersion: object.version, entriesAfter: 0, copyMs: 0, elapsedMs: 0, unread: [] }
   return { ok: true, report }

@@ -8,32 +8,32 @@ import { readImage, type Image } from './read-image.js'
 import type { Workplace } from './workplace.js'
 
 type ImageFields = NonNullable<Program['image']>
-/** The volume at each path of an image. */
+/** The mounts of an image, by their path inside the image. */
 export type Mounts = NonNullable<ImageFields['mounts']>
 
-/** An image with the author's settings. It becomes one process. */
+/** A container image together with the author's settings for it. It becomes one process of the program. */
 export interface Service {
-  /** Absent if the release is only an image. */
+  /** The name of the service in the compose file. Absent if the release is a single image. */
   readonly name?: string
   readonly reference: string
   readonly platform?: string | undefined
   readonly overrides: Overrides
   readonly mounts?: Mounts
-  /** The files of the project, by their path in the image. A folder replaces that of the image. */
+  /** The project's files that are added to the image, by target path. A folder replaces the image's folder at that path. */
   readonly files?: ReadonlyMap<string, Content | Folder>
-  /** The paths at which the compose file mounts a folder of the machine. Docker copies no files of the image there. */
+  /** The paths at which the compose file bind-mounts a folder of the machine. Docker does not copy the image's files into such a mount. */
   readonly bound?: readonly string[]
   readonly container?: Container
 }
 
-/** A process, and what its image has said. */
+/** The process that was built from an image, and the ports that the image exposes. */
 export interface BuiltService {
   readonly process: Omit<ProcessSettings, 'image'> & Pick<Program, 'files'> & { readonly image: ImageFields }
   /** The ports that the image exposes, such as `80/tcp`. */
   readonly exposed: readonly string[]
 }
 
-/** Builds the services of one release. It reads each image only once. */
+/** Builds a process and its bundles from each image of one release. It reads each image only once. */
 export class ServiceBuilder {
   readonly bundles = new Map<string, ProgramFiles>()
   readonly hints: string[] = []
@@ -45,7 +45,11 @@ export class ServiceBuilder {
     this.#workplace = workplace
   }
 
-  /** @param earlier the same process in the last release, if it was an image. @throws InstarError BundleBuildFailed */
+  /**
+   * Reads a service's image, bundles its files, and derives the settings of its process.
+   * @param earlier the image fields of the same process in the last release, if it was an image
+   * @throws InstarError BundleBuildFailed
+   */
   async build(service: Service, earlier: ImageFields | undefined): Promise<BuiltService> {
     try {
       return await this.#build(service, earlier)
@@ -62,7 +66,7 @@ export class ServiceBuilder {
     this.#images.set(key, { digest, variants })
     const [first, ...others] = variants
     const settings = processSettingsOf(first.settings, overrides, first.root)
-    // A descriptor has one set of settings for all platforms.
+    // The platforms of the image must agree, because a descriptor has only one set of settings for all of them.
     for (const other of others) {
       const { env, ...rest } = processSettingsOf(other.settings, overrides, other.root)
       const both = `${first.platform} and ${other.platform}`
@@ -103,7 +107,10 @@ export class ServiceBuilder {
     return bundled.bundle
   }
 
-  /** Gives a volume to each path for which the image asks. A path keeps the volume that it had, so that its data stays. */
+  /**
+   * Adds a volume for each `VOLUME` path of the image that no mount covers. A path keeps its volume from the last release, so that its data
+   * is preserved.
+   */
   #mountsOf(service: Service, asked: readonly string[], root: Folder, earlier: ImageFields | undefined): Mounts {
     const { name, container } = service
     const real = (path: string): string => `/${realNames(root, path).join('/')}`
@@ -116,7 +123,7 @@ export class ServiceBuilder {
       const volume = earlier?.mounts?.[path]?.volume ?? (isData ? 'data' : volumeName(`${name ?? ''}${path}`))
       mounts[path] = { volume, ...defined({ subpath: earlier?.mounts?.[path]?.subpath }) }
     }
-    // Without a compose file, the author could not bring the data back.
+    // A single image keeps volumes that it no longer declares. Without a compose file, the author would have no way to mount that data again.
     for (const [path, { volume }] of Object.entries((name === undefined && earlier?.mounts) || {})) {
       if (volume === undefined || Object.values(mounts).some(each => each.volume === volume)) continue
       mounts[path] = { volume }
@@ -128,7 +135,7 @@ export class ServiceBuilder {
   }
 }
 
-/** Makes a valid name of a volume. It depends only on the text, so it is the same in each release. */
+/** Converts any text to a valid volume name. The result depends only on the text, so it is the same in each release. */
 export function volumeName(text: string): string {
   const plain = text
     .toLowerCase()

@@ -1,12 +1,12 @@
 import { defaultCapabilities, defined, type Container } from '@instar/core'
 import type { ReadService } from './compose-file.js'
 
-/** Returns what a compose file says about the container of a service. @throws Error */
+/** Converts the keys of a compose service to the settings of its container. @throws Error */
 export function containerOf(service: ReadService): Container {
   const { name, network_mode: mode = 'bridge', restart = '' } = service
   const added = service.cap_add.map(toCapability)
   const dropped = service.cap_drop?.map(toCapability) ?? []
-  // As under Docker, `cap_add` wins.
+  // As under Docker, `cap_add` takes precedence over `cap_drop`.
   const isDropped = (each: string) => (dropped.includes('ALL') || dropped.includes(each)) && !added.includes(each)
   if (!/^(bridge|host|service:.+)$/.test(mode))
     throw new Error(`peers cannot run services.${name}.network_mode ${mode}; remove it`)
@@ -33,7 +33,7 @@ export function containerOf(service: ReadService): Container {
   })
 }
 
-/** Returns the plan's notes on the ways in which a container differs from Docker's. */
+/** Returns notes for the release plan on how this container will behave differently than under Docker. */
 export function containerHints(name: string, { hostNetwork, capabilities }: Container): string[] {
   const network = `${name} has no endpoints, because its callers reach it directly. They do NOT wait during a switch. It cannot open ports below 1024.`
   const limited = `The capabilities of ${name} do NOT reach the machine's network or clock, and only its root can use them.`
@@ -44,7 +44,10 @@ function toCapability(word: string): string {
   return word.toUpperCase().replace(/^CAP_/, '')
 }
 
-/** Compose has checked that both forms of a limit agree. Zero and -1 mean no limit, and the lowest limits are Docker's. */
+/**
+ * Returns the resource limits of a service. Compose has checked that `deploy.resources.limits` agrees with keys such as `mem_limit`. Zero
+ * and -1 mean no limit, and the minimum values are the same as Docker's.
+ */
 function toLimits(service: ReadService): NonNullable<Container['limits']> {
   const { name, deploy } = service
   const {
@@ -68,7 +71,7 @@ function tmpfsOf({ tmpfs, volumes, shm_size }: ReadService): Record<string, stri
   return folders
 }
 
-/** Reads a size such as `1.5gb`. */
+/** Parses a size such as `1.5gb` into bytes. */
 function bytesOf(text: string): number {
   return Math.round(Number.parseFloat(text) * 1024 ** ' kmgt'.indexOf(/[kmgt]/.exec(text.toLowerCase())?.[0] ?? ' '))
 }

@@ -28,28 +28,31 @@ const secretSchema = z.preprocess(
 /** An entry of a service's `volumes`. */
 export type ComposeMount = z.infer<typeof mountSchema>
 
-/** A service whose variables have become placeholders or defaults. */
+/** A compose service whose variables have been replaced with placeholders or with their defaults. */
 export type ReadService = Omit<ComposeService, 'environment'> & {
   readonly name: string
   readonly env: Readonly<Record<string, string>>
   readonly volumes: readonly ComposeMount[]
-  /** The name of the value that the file at each path holds. */
+  /** The service's secrets: for each file path, the name of the configuration value that the file holds. */
   readonly secrets: Readonly<Record<string, string>>
-  /** Its further host names. */
+  /** The additional host names of the service. */
   readonly aliases: readonly string[]
   readonly networks?: ServiceNetworks['networks']
   readonly internal?: boolean | undefined
 }
 
-/** All that a release takes from a compose file. It holds no value of the author's environment. */
+/** Everything that a release takes from a compose file. It contains no value from the author's environment. */
 export interface ComposeFile {
   readonly services: readonly ReadService[]
-  /** The names of the values that operators must set, and of those that they can set. */
+  /** The names of the configuration values that operators must set. `optional` lists those that they may set. */
   readonly required: readonly string[]
   readonly optional: readonly string[]
   /** The `name` of each volume that has one, by its key. */
   readonly volumeNames: ReadonlyMap<string, string>
-  /** The absolute paths of the files with the author's values. A variable can lead to any folder, so such a file also has its bare name. */
+  /**
+   * The absolute paths of the env files and secret files, which must never be published. A path with a variable can lead to any folder, so
+   * its bare file name is listed too.
+   */
   readonly envFiles: readonly string[]
   readonly hints: readonly string[]
 }
@@ -64,7 +67,7 @@ export async function readComposeFile(paths: readonly string[], workplace: Workp
   const tool = await findCompose(workplace)
   const merged = await tool.merge(paths)
   const all = Object.entries(merged.services)
-  // `docker compose up` leaves these out too.
+  // Skip services with `profiles`, as `docker compose up` does.
   const skipped = all.filter(([, { profiles }]) => Array.isArray(profiles) && profiles.length > 0).map(([name]) => name)
   const active = all.filter(([name]) => !skipped.includes(name))
   const ignored = checkKeys({ ...merged, services: Object.fromEntries(active) })
@@ -125,7 +128,10 @@ export async function readComposeFile(paths: readonly string[], workplace: Workp
   }
 }
 
-/** Returns the variables of a service, and the file from which it takes each name that its `environment` lacks. */
+/**
+ * Merges a service's `env_file` entries and its `environment`. Returns the variables, and the source file of each name that `environment`
+ * does not set.
+ */
 function mergeEnvFiles(
   project: string,
   files: ReadonlyArray<z.infer<typeof envFileSchema>>,
@@ -146,7 +152,7 @@ function mergeEnvFiles(
   return { env, sources: new Map(names.map(each => [each.name, each.path])) }
 }
 
-/** Each secret becomes a value that operators must set. */
+/** Turns each secret of a service into a configuration value that operators must set. Returns the names of these values by file path. */
 function secretsOf(entries: unknown, variables: Variables): Record<string, string> {
   const secrets: Record<string, string> = {}
   for (const { source, target = source } of z.array(secretSchema).parse(entries)) {
@@ -157,13 +163,19 @@ function secretsOf(entries: unknown, variables: Variables): Record<string, strin
   return secrets
 }
 
-/** A path outside the project may name the author's user, so a release gets only the file's name. */
+/**
+ * Returns a path relative to the project. For a path outside the project, returns only the file name, because the path may reveal the
+ * author's user name.
+ */
 function toPublicPath(project: string, path: string): string {
   const inside = relative(project, resolve(project, path))
   return inside.startsWith('../') ? basename(path) : inside
 }
 
-/** Docker Compose reads such a file by itself. But it often holds the settings of the author's own machine. */
+/**
+ * Warns about override files, such as compose.override.yaml, that the release leaves out. Docker Compose loads them automatically, but they
+ * often hold settings for the author's own machine.
+ */
 function overrideHints([file = '', ...named]: readonly string[]): string[] {
   return ['compose', 'docker-compose']
     .flatMap(name => ['yaml', 'yml'].map(ending => resolve(file, `../${name}.override.${ending}`)))
@@ -171,7 +183,7 @@ function overrideHints([file = '', ...named]: readonly string[]): string[] {
     .map(path => `${basename(path)} is LEFT OUT. To include it, name both files: ${basename(file)}:${basename(path)}.`)
 }
 
-/** Replaces each variable by its default. @throws Error that names `place` if one has none */
+/** Replaces each variable with its default. @throws Error that names `place`, if a variable has no default */
 function withDefaults(place: string, value: unknown, variables: Variables): unknown {
   return mapTexts(value, text =>
     variables.fix(text, variable => {
@@ -182,7 +194,7 @@ function withDefaults(place: string, value: unknown, variables: Variables): unkn
   )
 }
 
-/** Returns the value of `internal` for each network, without any variable. */
+/** Returns the value of `internal` for each network, with variables replaced by their defaults. */
 function prepareNetworks({ networks }: MergedFile, variables: Variables): Map<string, unknown> {
   const all = Object.entries(networks ?? {})
   return new Map(
@@ -190,20 +202,20 @@ function prepareNetworks({ networks }: MergedFile, variables: Variables): Map<st
   )
 }
 
-/** Returns the used keys of a service without any variable. */
+/** Returns the keys of a service that a release uses, with each variable replaced by a marker or by its default. */
 function prepare(name: string, fields: Fields, variables: Variables): Fields {
   const fix = (key: string, value: unknown): unknown => withDefaults(`services.${name}.${key}`, value, variables)
   const mark = (value: unknown): unknown => mapTexts(value, text => variables.mark(text))
   const change = (key: string, value: unknown): unknown => {
     if (key === 'command' || key === 'entrypoint') return mark(value)
-    // Compose would take a name without a value, such as `HOME`, from its own environment.
+    // Give each bare name, such as `HOME`, a placeholder. Compose would otherwise take its value from its own environment.
     if (key === 'environment') return mark(withValues(value, variables))
     if (key === 'ports')
       return fix(
         key,
         [value].flat().map(each => withoutHostVariables(each, variables))
       )
-    // The source of a volume is each operator's choice.
+    // A variable in the source of a volume needs no default, because each operator chooses where the volume lies.
     if (key === 'volumes')
       return [value].flat().map(each => {
         const { source, ...rest } = each as Fields
@@ -223,7 +235,7 @@ function prepare(name: string, fields: Fields, variables: Variables): Fields {
   return Object.fromEntries(used.map(([key, value]) => [key, change(key, value)]))
 }
 
-/** Each operator binds the endpoints, so the host's side of a port needs no value. */
+/** Removes variables without a default from the host side of a port mapping. They need no value, because each operator binds the endpoints. */
 function withoutHostVariables(port: unknown, variables: Variables): unknown {
   const lacksValue = (text: unknown): boolean =>
     typeof text === 'string' && variables.fix(text, () => '$').includes('$')
@@ -233,7 +245,7 @@ function withoutHostVariables(port: unknown, variables: Variables): unknown {
   return Object.fromEntries(Object.entries(port).filter(([key, value]) => key === 'target' || !lacksValue(value)))
 }
 
-/** Gives each name without a value the placeholder of the same name. */
+/** Gives each entry of `environment` that has no value a placeholder of the same name. */
 function withValues(environment: unknown, variables: Variables): unknown {
   const entries = Array.isArray(environment)
     ? environment.map((each): [string, unknown] => {
@@ -305,7 +317,7 @@ const usedKeys = new Set([
   'cpus'
 ])
 
-/** The keys of which a release uses a part. Each function lists the other keys inside. */
+/** The keys of which a release uses only some subkeys. Each function lists the unused subkeys. */
 const partlyUsedKeys = new Map<string, (value: Deploy) => string[]>([
   [
     'deploy',
@@ -324,7 +336,7 @@ function keysExcept(value: unknown, ...used: readonly string[]): string[] {
 const always = (): boolean => true
 const every = (pattern: RegExp) => (value: unknown) => [value].flat().every(each => pattern.test(String(each)))
 
-/** The keys without an effect at peers. Some have none only with certain values. */
+/** The keys that peers ignore. Each function says whether a given value can be ignored; other values are rejected. */
 const ignoredKeys: Readonly<Record<string, (value: unknown) => boolean>> = {
   ...Object.fromEntries(
     [
@@ -375,7 +387,7 @@ const advice: Readonly<Record<string, string>> = {
   driver_opts: 'remove it; operators bind a volume to their folder with `instar service volume bind`'
 }
 
-/** Returns the keys that peers ignore, each once. @throws Error that names all other keys which a release cannot use */
+/** Returns the file's keys that peers ignore, without duplicates. @throws Error that names all keys that a release can neither use nor ignore */
 function checkKeys({ services, volumes, ...top }: MergedFile): string[] {
   const [ignored, refused] = [new Set<string>(), new Array<string>()]
   const check = (prefix: string, fields: object | null, isIgnored: (key: string, value: unknown) => boolean): void => {
@@ -388,7 +400,7 @@ function checkKeys({ services, volumes, ...top }: MergedFile): string[] {
       else refused.push(`${prefix}${key} (${advice[key] ?? 'remove it'})`)
     }
   }
-  // Compose adds the name of the project by itself.
+  // Skip `name`, because Compose adds the project's name to its output by itself.
   const { name: _name, secrets: _secrets, ...others } = top
   check('', others, key => key === 'version' || key === 'networks')
   for (const [name, volume] of Object.entries(volumes ?? {}))

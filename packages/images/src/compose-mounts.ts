@@ -23,20 +23,20 @@ interface MountsInit {
   readonly earlierMount: (service: string, path: string) => Mounts[string] | undefined
 }
 
-/** Peers set the time zone with `TZ`, and have the image's own files at these paths. */
+/** Mounts of these files are ignored. Peers set the time zone with `TZ`, and keep the image's own files at these paths. */
 const clockFiles = /^\/etc\/(localtime|timezone)$/
 const ofMachine = /^\/($|(dev|proc|sys|run|var\/run|lib\/modules|var\/lib\/docker)(\/|$))|\.sock$/
 
-/** Collects the mounts of all services of a compose file. */
+/** Decides for each mount in a compose file whether it becomes a volume or published files. */
 export class ProjectMounts {
   /** The published paths that probably hold secrets, relative to the project. */
   readonly privatePaths: string[] = []
-  /** The volumes that no service writes. Operators fill them, so rollbacks need no copy. */
+  /** The volumes to which no service writes. Operators provide their content, so a rollback needs no copy of them. */
   readonly kept = new Set<string>()
   readonly #init: MountsInit
   readonly #project: string
   readonly #writable: readonly string[]
-  /** The sources of all mounts that are paths. */
+  /** The source paths of all bind mounts. */
   readonly #sources: readonly string[]
   readonly #roots: ReturnType<typeof chooseVolumeRoots>
   /** The name of the volume for each source. */
@@ -63,7 +63,7 @@ export class ProjectMounts {
     this.#roots = chooseVolumeRoots(this.#project, folders, init.earlierVolumes)
   }
 
-  /** The notes for the plan. */
+  /** The notes about mounts for the release plan. */
   get hints(): string[] {
     const { published, written, ignored } = this.#lists
     const folders = this.#roots
@@ -120,7 +120,7 @@ export class ProjectMounts {
 
   /** Returns the real path of a mount's source, or undefined for a named volume. */
   #pathOf({ type, source = '' }: ComposeMount): string | undefined {
-    // Compose takes a source that starts with a variable for a volume's name.
+    // Check the source as well as the type, because Compose mistakes a source that starts with a variable for the name of a volume.
     if (type !== 'bind' && !/^[./~]/.test(source)) return undefined
     return realPathOf(source.startsWith('~') ? `/${source}` : resolve(this.#project, source))
   }
@@ -155,7 +155,7 @@ export class ProjectMounts {
     return { volume: this.#claimName(root, volume), subpath: relative(root, path) }
   }
 
-  /** A volume without a name continues the one that its target had. */
+  /** Chooses the volume for a mount that is not a bind mount. An anonymous volume reuses the volume that its target had in the last release. */
   #placeVolume(service: string, target: string, source: string | undefined): Mounts[string] {
     const [key, label] = [source ?? `${service}:${target}`, this.#labelOf(source)]
     if (label !== undefined) return { volume: this.#claimName(key, volumeName(label)) }
@@ -172,7 +172,10 @@ export class ProjectMounts {
     return name
   }
 
-  /** As under Docker, `name` says which volume a key means. A volume that the peers know by its key keeps that key. */
+  /**
+   * Returns the name for a key under `volumes`. As under Docker, its `name` field takes precedence, unless the last release already named
+   * the volume after its key.
+   */
   #labelOf(key: string | undefined): string | undefined {
     const { compose, earlierVolumes } = this.#init
     const labels = [compose.volumeNames.get(key ?? ''), key].filter(each => each !== undefined)
@@ -223,7 +226,7 @@ function toRefusal(service: string, { source, target }: ComposeMount, why: strin
   return new Error(`peers cannot mount ${source ?? target} in ${service}, because ${why}`)
 }
 
-/** Projects with a compose file also keep values in files such as `db.env`. */
+/** Whether a path looks like an env file. This includes names such as `db.env`, which are common in compose projects. */
 function mayHoldValues(path: string): boolean {
   return isEnvironmentFile(path.replace(/[^/]+(?=\.env$)/, ''))
 }

@@ -1,9 +1,9 @@
 import type { Container } from '@instar/core'
 import * as z from 'zod'
 
-/** The part of a service that follows from `networks`. */
+/** The settings of a service that are derived from its `networks` key. */
 export interface ServiceNetworks extends Pick<Container, 'networks' | 'internal'> {
-  /** The host names that count in all its networks. */
+  /** The host names that are valid in all networks of the service. */
   readonly aliases: readonly string[]
 }
 
@@ -16,8 +16,8 @@ const listedSchema = z.preprocess(
 const flagSchema = z.union([z.boolean(), z.stringbool()]).nullish()
 
 /**
- * Returns the networks of each service that has its own. Networks that restrict no service are left out, so that such a release does not
- * need Instar 0.5.0.
+ * Returns the networks of each service that has its own network namespace. If the networks isolate no service, they are left out, so that
+ * such a release does not need Instar 0.5.0.
  *
  * @param services the keys of each service, without variables
  * @param declared the value of `internal` for each network of the file

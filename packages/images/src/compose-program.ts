@@ -19,13 +19,13 @@ import type { Overrides } from './image-process.js'
 import { completed, type ImageProgram, type ImageRelease } from './image-program.js'
 import { registryPrefix } from './image-store.js'
 
-/** A compose file can name files of its project. `privateFolders` must never be among them. */
+/** The inputs for releasing a compose file. The file can publish files of its project, but never those in `privateFolders`. */
 type ComposeRelease = ImageRelease & { readonly privateFolders: readonly string[] }
 
 /**
- * Makes a program of a compose file, with a process for each service.
- *
- * @param file can be followed by overrides, with colons between them as in `COMPOSE_FILE`. Their paths start at the first file's folder
+ * Builds a program from a compose file, with one process for each service.
+ * @param file can be followed by override files, separated by colons as in `COMPOSE_FILE`. Their paths are relative to the first file's
+ *   folder
  * @throws InstarError BundleBuildFailed
  */
 export async function buildCompose(file: string, release: ComposeRelease): Promise<ImageProgram> {
@@ -57,14 +57,14 @@ async function build(
     endpoints,
     earlier
   )
-  // A single image that came before the compose file continues as its main service.
+  // If the last release was a single image, the compose file's main service is its successor.
   const before = new Map(
     (earlier ? processesOf(earlier) : []).map(each => [each.isMain ? (earlier?.name ?? main) : each.name, each.image])
   )
   const earlierMount = (name: string, path: string) => before.get(name)?.mounts?.[path]
   const earlierVolumes = earlier ? [...foldersOf(earlier), ...(getsDataFolder(earlier) ? ['data'] : [])] : []
   const mounts = new ProjectMounts({ project, compose, privateFolders, workplace, earlierMount, earlierVolumes })
-  // All mounts are checked before the first download.
+  // Check all mounts first, so that an error is reported before any image is downloaded.
   const mounted = []
   for (const service of services)
     mounted.push({ service, container: containerOf(service), ...(await mounts.of(service)) })
@@ -78,7 +78,7 @@ async function build(
       before.get(name)
     )
     builder.hints.push(...containerHints(name, rest.container))
-    // This service may be the one that opens the ports of a shared network.
+    // Do not wait for the service whose network namespace this one shares. That service may become ready only when this one opens its ports.
     const isShared = (each: string) =>
       each === rest.container.networkOf && depends_on[each]?.condition === 'service_started'
     const after = Object.keys(depends_on).filter(each => !isShared(each) && services.some(other => other.name === each))
@@ -86,7 +86,7 @@ async function build(
     processes[name] = {
       ...process,
       ...(once.includes(name) ? { once: true } : defined({ ready, readyMs })),
-      // Any service may be the one that migrates (R25).
+      // The author's start timeout applies to all services, because any of them may be the one that migrates (R25).
       ...(chosen.readyMs !== undefined && { readyMs: Math.max(chosen.readyMs, readyMs ?? 0) }),
       ...(after.length > 0 && { after }),
       ...(aliases.length > 0 && { aliases: [...aliases] }),
@@ -135,7 +135,7 @@ function overridesOf(service: ReadService): Overrides {
 
 const nanoseconds: Readonly<Record<string, number>> = { h: 3600e9, m: 60e9, s: 1e9, ms: 1e6, µs: 1e3, ns: 1 }
 
-/** Reads a duration as Go prints it, such as `1m30s`. */
+/** Parses a duration in Go's format, such as `1m30s`, into nanoseconds. */
 function nanosecondsOf(text: string): number {
   return [...text.matchAll(/([\d.]+)([^\d.]+)/g)].reduce(
     (sum, [, count, unit = '']) => sum + Number(count) * (nanoseconds[unit] ?? 0),
@@ -143,7 +143,7 @@ function nanosecondsOf(text: string): number {
   )
 }
 
-/** Returns each published port once, ordered by its number at the host. */
+/** Returns each published port once, ordered by host port number. */
 function portsOf(services: readonly ReadService[]): Port[] {
   const ports = new Map<string, Port & { readonly outer: number }>()
   for (const { name: process, ports: published } of services.filter(each => each.network_mode !== 'host'))
@@ -160,7 +160,10 @@ function portsOf(services: readonly ReadService[]): Port[] {
   return [...ports.values()].sort((a, b) => a.outer - b.outer).map(({ outer: _outer, ...port }) => port)
 }
 
-/** The main service has the main endpoint. Without one, it is that of the last release, or one on which no other service depends. */
+/**
+ * Chooses the main service: the one with the main endpoint, or else the main service of the last release, or else one on which no other
+ * service depends.
+ */
 function mainOf(lasting: readonly ReadService[], endpoints: Endpoints, earlier: Program | undefined): string {
   const names = lasting.map(each => each.name)
   const isNeeded = (name: string): boolean => lasting.some(each => name in each.depends_on)
@@ -175,8 +178,8 @@ function portHints(endpoints: Endpoints): string[] {
 }
 
 /**
- * Many files publish a port that opens only with certain settings, such as 443 with a certificate. So a service must open only the main
- * endpoint. A service that has neither that nor a check must open its first TCP port.
+ * Marks the endpoints that may stay closed. Many compose files publish a port that opens only with certain settings, such as 443 with a
+ * certificate. So only the main endpoint is required. A service with neither that endpoint nor a health check must open its first TCP port.
  */
 function markOptionalPorts(endpoints: Endpoints, processes: NonNullable<Program['processes']>): Endpoints {
   const marked = { ...endpoints }

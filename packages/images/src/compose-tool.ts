@@ -1,5 +1,6 @@
-// Docker Compose reads the YAML, and merges `extends`. It leaves the variables in place, so that no value of the author's
-// environment or of any `.env` reaches the release. A later run gets that output without variables, and expands the short forms.
+// Runs Docker Compose in two passes. The first pass reads the YAML and merges `extends`. It does not interpolate variables, so that no
+// value from the author's environment or any `.env` reaches the release. The second pass gets that output with the variables replaced, and
+// expands the short syntax.
 
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -16,7 +17,7 @@ const mergedSchema = z.looseObject({
   secrets: z.record(z.string(), z.object({ file: z.string().optional() }).nullable()).nullish()
 })
 
-/** A compose file as one document. Its variables and most short forms are unchanged. */
+/** A compose file and its overrides, merged into one document. Its variables and most of its short syntax are unchanged. */
 export type MergedFile = z.infer<typeof mergedSchema>
 
 const words = z.array(z.string()).nullish()
@@ -75,19 +76,22 @@ const serviceSchema = z.object({
     .default([])
 })
 
-/** A service in the long forms of the specification. */
+/** A compose service, expanded to the long syntax of the Compose specification. */
 export type ComposeService = z.infer<typeof serviceSchema>
 
 /** The two ways in which Instar runs `docker compose config`. */
 export interface ComposeTool {
-  /** Each file overrides those before it. */
+  /** Merges compose files without interpolating variables. Each file overrides those before it. */
   readonly merge: (files: readonly string[]) => Promise<MergedFile>
-  /** The services must contain no variable. */
+  /** Expands services to the long syntax. They must contain no variable. */
   readonly expand: (services: Readonly<Record<string, object>>) => Promise<Record<string, ComposeService>>
 }
 
 const trialValue = 'value-of-the-author'
-/** A project on which Docker Compose must show that it leaves all variables alone. Some builds do not know their own version. */
+/**
+ * A test project that shows whether Docker Compose leaves all variables uninterpolated. A version check would not work, because some builds
+ * do not report their version.
+ */
 const trial = {
   '.env': `A=${trialValue}\nB=${trialValue}`,
   'base.yaml': 'services: { base: { image: none, env_file: .env, environment: ["A=${A}", B] } }',
@@ -95,7 +99,7 @@ const trial = {
     'services: { own: { image: none, environment: [B] }, more: { extends: { file: base.yaml, service: base } } }'
 }
 
-/** Finds Docker Compose. It needs no container engine for this work. */
+/** Finds an installed Docker Compose that can leave variables uninterpolated. No container engine is needed. */
 export async function findCompose(workplace: Workplace): Promise<ComposeTool> {
   const cwd = workplace.newPath()
   mkdirSync(cwd)
@@ -112,7 +116,7 @@ export async function findCompose(workplace: Workplace): Promise<ComposeTool> {
       for (const file of files) assertNoInclude(file)
       return config(mergedSchema, files, '--no-interpolate', '--no-env-resolution', '--no-normalize')
     }
-    // A missing or old tool fails here.
+    // This fails if the tool is missing, or too old for these options.
     const tried = await merge([join(cwd, 'trial.yaml')]).catch(() => undefined)
     if (tried === undefined || JSON.stringify(tried).includes(trialValue)) continue
     return {
@@ -130,8 +134,9 @@ export async function findCompose(workplace: Workplace): Promise<ComposeTool> {
 }
 
 /**
- * In an included file, Compose 5.5.1 fills in a name without a value from the `.env` beside that file, despite `--no-interpolate`. Its output
- * shows neither that value's origin nor the key `include`. So this looks at the text.
+ * Rejects a compose file that uses `include`. In an included file, Compose 5.5.1 fills in a name without a value from the `.env` beside
+ * that file, despite `--no-interpolate`. Its output shows neither that value's origin nor the key `include`, so this function searches the
+ * file's text.
  */
 function assertNoInclude(file: string): void {
   if (/(^|[{,?])[ \t]*["']?include["']?\s*:/m.test(readFileSync(file, 'utf8').replace(/^\uFEFF/, '')))

@@ -1,11 +1,12 @@
-// Under Docker, `./media` and `./media/downloads` are one tree. So the outer folder becomes the volume, and the inner one a subpath of it.
-// Peers move no files between volumes. So a folder that already is a volume stays one, whatever a later release mounts around it.
+// Groups nested bind mounts into volumes. Under Docker, `./media` and `./media/downloads` share their files. So the outer folder becomes
+// the volume, and the inner one a subpath of it. But peers never move files between volumes. So a folder that already is a volume stays
+// one, even if a later release mounts its parent.
 
 import { relative } from 'node:path'
 import { isInside } from '@instar/disk'
 import { volumeName, type Mounts } from './build-service.js'
 
-/** A mount of a folder of the author's machine, whose files are not published. */
+/** A bind mount of a folder of the author's machine. It becomes a volume, and its files are not published. */
 export interface BoundFolder {
   /** The real path of the source. */
   readonly path: string
@@ -15,18 +16,24 @@ export interface BoundFolder {
   readonly earlier: Mounts[string] | undefined
 }
 
-/** Whether a path belongs to the tree of a folder. A folder around the project has no tree, because each author has the project elsewhere. */
+/**
+ * Whether a path is `folder` or a subpath of its volume. A folder that contains the project has no subpaths, because the project's location
+ * differs between authors.
+ */
 export function isInTree(project: string, folder: string, path: string): boolean {
   return folder === path || (isInside(folder, path) && (folder === project || !isInside(folder, project)))
 }
 
-/** Returns the folders that become volumes, with their names. Inner folders come first, and each bound folder is in the tree of one. */
+/**
+ * Returns the folders that become volumes, with the volumes' names, innermost first. Each bind-mounted folder is one of them, or a subpath
+ * of one.
+ */
 export function chooseVolumeRoots(
   project: string,
   folders: readonly BoundFolder[],
   earlierVolumes: readonly string[]
 ): Array<readonly [root: string, volume: string]> {
-  // A path outside the project differs between machines, and may name its user. So it is no part of the volume's name.
+  // Only a path inside the project can name a volume. A path outside it differs between machines, and may reveal the author's user name.
   const toOwnName = (path: string): string | undefined =>
     path !== project && isInside(project, path) ? volumeName(relative(project, path)) : undefined
   const toName = ({ path, service, target, earlier }: BoundFolder): string =>

@@ -1,5 +1,5 @@
-// A variable in a command or in the environment becomes a placeholder, which each peer fills in. Everywhere else, the release must know the
-// value, and takes the default from the file. Nothing here has access to the author's environment.
+// Handles the variables in a compose file. A variable in a command or in `environment` becomes a placeholder, which each peer fills in. Any
+// other variable needs a value at release time, and gets its default from the file. This module never reads the author's environment.
 
 /** `$NAME`, `${NAME}`, or a form with a second text such as `${NAME:-default}`. */
 interface Variable {
@@ -8,25 +8,25 @@ interface Variable {
   readonly text: string
 }
 
-// Docker Compose passes these private characters through unchanged, and splits no command at them.
+// Markers use private-use Unicode characters. Docker Compose passes them through unchanged, and does not split a command at them.
 const dollar = '\uE000'
 const marked = /\uE001(\d+)\uE002/g
 
-/** Replaces the variables of one compose file, and remembers them. */
+/** Replaces the variables of one compose file, and records which of them operators must or may set. */
 export class Variables {
-  /** The values that each operator must set. */
+  /** The names of the configuration values that each operator must set. */
   readonly required = new Set<string>()
   /** The variables whose default has become part of the release. */
   readonly fixed = new Set<string>()
   readonly #mayBeSet = new Set<string>()
   readonly #marked: Variable[] = []
 
-  /** The values that operators can set, but need not. */
+  /** The names of the configuration values that operators may set, but need not. */
   get optional(): string[] {
     return [...this.#mayBeSet].filter(name => !this.required.has(name)).sort()
   }
 
-  /** Replaces each variable by a mark, which {@link toPlaceholders} reads. */
+  /** Replaces each variable with a marker that survives Docker Compose. {@link toPlaceholders} later converts the markers. */
   mark(text: string): string {
     return replaceVariables(text, ({ name, operator, text: second }) => {
       const isRequired = operator === '' || operator.endsWith('?')
@@ -36,13 +36,13 @@ export class Variables {
     })
   }
 
-  /** Returns the placeholder for a variable that the file names without a value. */
+  /** Registers a variable that the file names without a value, and returns its placeholder. */
   passed(name: string, isRequired: boolean): string {
     ;(isRequired ? this.required : this.#mayBeSet).add(name)
     return `{${name}}`
   }
 
-  /** Replaces each variable by its default. @param missing gives the text for a variable without one */
+  /** Replaces each variable with its default. @param missing returns the text for a variable without a default */
   fix(text: string, missing: (name: string) => string): string {
     return replaceVariables(text, ({ name, operator, text: second }) => {
       if (operator === '' || operator.endsWith('?')) return missing(name)
@@ -51,7 +51,7 @@ export class Variables {
     })
   }
 
-  /** Finishes a text that {@link mark} or {@link fix} has returned. */
+  /** Converts the markers in a result of {@link mark} or {@link fix} to placeholders, and restores literal dollar signs. */
   toPlaceholders(text: string): string {
     return text.replaceAll(dollar, '$').replace(marked, (_, index: string) => {
       const { name, operator, text: second } = this.#marked[Number(index)] as Variable
@@ -64,7 +64,7 @@ export class Variables {
   }
 }
 
-/** Applies a function to all texts in a JSON value, but not to its keys. */
+/** Applies a function to all strings in a JSON value, but not to its keys. */
 export function mapTexts(value: unknown, change: (text: string) => string): unknown {
   if (typeof value === 'string') return change(value)
   if (Array.isArray(value)) return value.map(each => mapTexts(each, change))

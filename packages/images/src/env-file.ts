@@ -1,5 +1,6 @@
-// The names in a file of `env_file` become public, while its values are secret. Docker Compose takes the further lines of a value without
-// quotes for new names, and its errors quote values. So Instar finds the names itself, and refuses every line that may be part of a value.
+// Extracts the variable names from an `env_file`. The names become public, but the values are secret. Docker Compose mistakes the
+// continuation lines of an unquoted value for new names, and its error messages quote values. So Instar finds the names itself, and refuses
+// every line that may be part of a value.
 
 import { existsSync, readFileSync } from 'node:fs'
 import * as z from 'zod'
@@ -11,7 +12,7 @@ export const envFileSchema = z.object({
   format: z.string().optional()
 })
 
-/** A name in such a file. */
+/** A variable name in an `env_file`. */
 interface EnvFileName {
   readonly name: string
   /** False for a name without `=`. Compose sets such a variable only if its own environment has it. */
@@ -21,10 +22,13 @@ interface EnvFileName {
 /** Matches an empty line, a comment, `NAME`, `NAME=value` or `NAME: value`. A quoted value can span several lines. */
 const entryPattern =
   /[ \t]*(?:(?:export[ \t]+)?([A-Za-z_][\w.-]*)[ \t]*(?:(=|:(?=\s))[ \t]*(?:(?:"(?:\\[^]|[^"\\])*"|'(?:\\[^]|[^'\\])*')[ \t]*|[^\s"'][^\n]*)?|(?=\n)))?(?:#[^\n]*)?\n/gy
-/** The same for the format `raw`, in which quotes have no meaning. */
+/** Like `entryPattern`, but for the format `raw`, in which quotes have no meaning. */
 const rawEntryPattern = /[ \t]*(?:([A-Za-z_][\w.-]*)(?:(=)[^\n]*)?|#[^\n]*)?\n/gy
 
-/** Returns the names of the variables in a file. @throws Error with the number of a malformed line, but without its text */
+/**
+ * Returns the names of the variables in an `env_file`.
+ * @throws Error with the number of a malformed line, but without its text, which may be secret
+ */
 export function namesInEnvFile({ path, required, format }: z.infer<typeof envFileSchema>): EnvFileName[] {
   if (!existsSync(path)) {
     if (required) throw new Error(`its env_file ${path} is missing; create it with a line NAME= for each value`)
@@ -48,7 +52,10 @@ export function namesInEnvFile({ path, required, format }: z.infer<typeof envFil
   )
 }
 
-/** Whether a word looks like `TZ`, `S3_BUCKET` or `no_proxy`. Keys and tokens are longer, mix cases, or have digits in several places. */
+/**
+ * Whether a word looks like a variable name, such as `TZ`, `S3_BUCKET` or `no_proxy`. Secret keys and tokens are longer, mix cases, or have
+ * digits in several places.
+ */
 function isUsualName(name: string): boolean {
   return (
     /^[a-z]{2,5}_proxy$/.test(name) ||
@@ -59,7 +66,8 @@ function isUsualName(name: string): boolean {
 /** Whether a line is probably the padded end of a base64 text, which looks like `NAME=`. */
 function endsBase64(line: string): boolean {
   if (line.length % 4 !== 0 || !/^[\w-]+==?$/.test(line)) return false
-  // An empty variable has this form too. But its name has only one case, words as in `myToken`, or sections as in `GITEA__mailer__USER`.
+  // A variable with an empty value has this form too. But its name uses only one case, camel case as in `myToken`, or sections as in
+  // `GITEA__mailer__USER`.
   const hasWords = /^[A-Z]?[a-z]{2,}(?:[A-Z][a-z]{2,})+=$/.test(line) || line.includes('__')
   return line.endsWith('==') || (/[a-z]/.test(line) && /[A-Z]/.test(line) && !hasWords)
 }

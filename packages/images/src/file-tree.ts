@@ -1,5 +1,5 @@
-// The layers of an image are applied to a tree in memory. The contents of files go to numbered files, and links exist only in that tree. So
-// nothing can be written or deleted through a link, whatever a layer contains.
+// Applies the layers of an image to an in-memory file tree. File contents are stored in numbered files on disk, and links exist only in the
+// tree. So a malicious layer cannot write or delete anything through a link.
 
 import { closeSync, openSync, writeFileSync } from 'node:fs'
 import { entriesOf, namesOf, type TarEntry } from './tar-file.js'
@@ -10,7 +10,10 @@ interface Owned {
   owner?: [uid: number, gid: number] | undefined
 }
 
-/** A file on the author's disk. All hard links to a file share this object, and a later layer never changes it. */
+/**
+ * A file of an image, whose content is stored on the author's disk. All hard links to the file share this object, and a later layer never
+ * changes it.
+ */
 export interface Content extends Owned {
   readonly file: string
   readonly bytes: number
@@ -18,7 +21,7 @@ export interface Content extends Owned {
   readonly mtime?: number
 }
 
-/** `layer` is the number of the last layer that has written the folder, or something in it. */
+/** A folder in the in-memory file tree of an image. `layer` is the number of the last layer that has written the folder, or something in it. */
 export interface Folder extends Owned {
   readonly kind: 'folder'
   readonly entries: Map<string, TreeNode>
@@ -26,7 +29,7 @@ export interface Folder extends Owned {
   layer: number
 }
 
-/** An entry of the tree. */
+/** A folder, file or symbolic link in the in-memory file tree of an image. */
 export type TreeNode =
   | Folder
   | { readonly kind: 'file'; readonly content: Content; readonly layer: number }
@@ -45,7 +48,7 @@ export function copyOf(folder: Folder): Folder {
   return { ...folder, entries: new Map(entries) }
 }
 
-/** Applies a tar file to a tree. Each layer must have a higher number than the one before it. */
+/** Applies the tar file of an image layer to a tree. Each layer must have a higher number than the one before it. */
 export async function applyLayer(
   root: Folder,
   { file, diffId }: { readonly file: string; readonly diffId?: string },
@@ -55,10 +58,11 @@ export async function applyLayer(
   for await (const entry of entriesOf(file, diffId)) {
     const { header, names } = entry
     const [name, parent] = [names.at(-1), names.slice(0, -1)]
-    // Old layers keep the bookkeeping of AUFS in folders such as `.wh..wh.plnk`.
+    // Skip the metadata of AUFS, which old layers keep in folders such as `.wh..wh.plnk`.
     if (name === undefined || parent.some(each => each.startsWith('.wh.'))) continue
     if (name.startsWith('.wh.')) {
-      // If the parent has become a link, its old entries are gone already, and those of its target must stay.
+      // A whiteout does not follow links. If its parent has become a link, the parent's old entries are already gone, and those of the
+      // link's target must stay.
       const folder = nodeAt(root, parent)
       if (folder?.kind === 'folder') hideLower(folder, name === '.wh..wh..opq' ? undefined : name.slice(4), layer)
     } else if (header.type === 'directory' || header.name.endsWith('/'))
@@ -67,7 +71,7 @@ export async function applyLayer(
   }
 }
 
-/** Returns undefined for devices and pipes. The sandbox has its own `/dev`. */
+/** Creates the tree node for a tar entry. Returns undefined for devices and named pipes, because the sandbox has its own `/dev`. */
 async function nodeOf(
   { header, content }: TarEntry,
   root: Folder,
@@ -97,13 +101,16 @@ async function nodeOf(
   return { kind: 'file', content: { file, bytes: size, mode, mtime: seconds, owner: ownerOf(header) }, layer }
 }
 
-/** A container has 65,536 ids. Higher ones come from the machine that has built the image, and become `nobody`. */
+/**
+ * Returns the owner of a tar entry, or undefined for root. A container has 65,536 ids. Higher ones come from the machine that built the
+ * image, and become `nobody`.
+ */
 function ownerOf({ uid, gid }: TarEntry['header']): Owned['owner'] {
   const fit = (id: number): number => (id <= 65_535 ? id : 65_534)
   return uid === 0 && gid === 0 ? undefined : [fit(uid), fit(gid)]
 }
 
-/** Removes what lower layers have put into a folder, under one name or all. A whiteout never affects its own layer. */
+/** Applies a whiteout: removes one entry, or all entries, that lower layers have put into a folder. A whiteout never affects its own layer. */
 function hideLower(folder: Folder, only: string | undefined, layer: number): void {
   for (const name of only === undefined ? [...folder.entries.keys()] : [only]) {
     const node = folder.entries.get(name)
@@ -112,15 +119,15 @@ function hideLower(folder: Folder, only: string | undefined, layer: number): voi
   }
 }
 
-/** Replaces the entry at a path, or removes it. */
+/** Sets the node at a path, or removes it if `node` is undefined. */
 export function put(root: Folder, names: readonly string[], node: TreeNode | undefined): void {
   const { entries } = makeFolder(root, names.slice(0, -1), node?.layer ?? 0)
   if (node === undefined) entries.delete(names.at(-1) ?? '')
-  // Without the copy, each name would keep its whole path in memory.
+  // Copy the name, because V8 would otherwise keep the whole path string, of which the name is a slice, in memory.
   else entries.set(structuredClone(names.at(-1) ?? ''), node)
 }
 
-/** Returns the folder at a path. As in an overlay file system, it replaces each file or link on the way. */
+/** Returns the folder at a path, and creates it if necessary. As in an overlay file system, a file or link on that path is replaced with a folder. */
 export function makeFolder(root: Folder, names: readonly string[], layer = 0): Folder {
   return names.reduce((parent, name) => {
     const found = parent.entries.get(name)
@@ -141,7 +148,7 @@ export function nodeAt(root: Folder, names: readonly string[]): TreeNode | undef
 
 const linksMax = 40
 
-/** Follows the links in a path, as a process in the image would. The path need not exist. */
+/** Resolves the symbolic links in a path, as a process in the image would, and returns the path's segments. The path need not exist. */
 export function realNames(root: Folder, path: string): string[] {
   const [real, left] = [new Array<string>(), path.split('/')]
   for (let links = 0, name; (name = left.shift()) !== undefined;) {
@@ -159,7 +166,7 @@ export function realNames(root: Folder, path: string): string[] {
   return real
 }
 
-/** Returns the file to which a path leads, if it is a file. */
+/** Returns the file at a path, following symbolic links. Undefined if the path does not lead to a file. */
 export function contentAt(root: Folder, path: string): Content | undefined {
   const node = nodeAt(root, realNames(root, path))
   return node?.kind === 'file' ? node.content : undefined

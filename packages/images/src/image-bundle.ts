@@ -16,7 +16,10 @@ import {
 } from '@instar/core'
 import { walk, type Content, type Folder, type TreeNode } from './file-tree.js'
 
-/** With this many files, a manifest stays below both of its limits, even if the paths are long. */
+/**
+ * The most files that keep their own path in a bundle; the others go into packs. With this many, a manifest stays below both of its limits,
+ * even if the paths are long.
+ */
 const ownFilesMax = 30_000
 const reserved = posix.dirname(imageTreePath)
 
@@ -32,7 +35,7 @@ export async function bundleTree(root: Folder, folder: string, filesMax = ownFil
     mkdirSync(dirname(join(folder, path)), { recursive: true })
     return join(folder, path)
   }
-  // The peer's user owns the files of a bundle, and must be able to read and delete them. So each owner gets these rights.
+  // Each mode gives the owner read and write access, because the peer's user owns a bundle's files, and must be able to read and delete them.
   const store = async (path: string, node: TreeNode): Promise<ImageEntry> => {
     if (node.kind === 'folder') return { kind: 'folder', path, mode: (node.mode & 0o1777) | 0o700, owner: node.owner }
     if (node.kind === 'symlink') return { kind: 'symlink', path, target: node.target, owner: node.owner }
@@ -50,7 +53,7 @@ export async function bundleTree(root: Folder, folder: string, filesMax = ownFil
     const pack = packOf(path)
     const offset = sizes.get(pack) ?? 0
     if (offset === 0) appendFileSync(place(pack), '')
-    // This reader reuses one buffer. With a buffer for each file, 64 MB of garbage would pile up.
+    // `hashFile` serves as the reader here, because it reuses one buffer. With a buffer for each file, 64 MB of garbage would pile up.
     await hashFile(content.file, chunk => appendFileSync(join(folder, pack), chunk), content.bytes)
     sizes.set(pack, offset + content.bytes)
     return { ...entry, packed: [pack, offset, content.bytes] }
@@ -75,7 +78,10 @@ export async function bundleTree(root: Folder, folder: string, filesMax = ownFil
   return { bundle, manifest, manifestBytes, source: folder, privatePaths: [], buildFolders: new Map() }
 }
 
-/** Finds the files with hard links, and those that keep their own path in the manifest: the largest ones whose names every machine can store. */
+/**
+ * Finds the files that have hard links, and the files that keep their own path in the manifest. The latter are the largest files whose
+ * names every machine can store.
+ */
 function surveyFiles(root: Folder, filesMax: number): Record<'own' | 'linked', ReadonlySet<Content>> {
   const [all, linked, names] = [new Set<Content>(), new Set<Content>(), new Set<string>()]
   const storable: Content[] = []
@@ -84,7 +90,7 @@ function surveyFiles(root: Folder, filesMax: number): Record<'own' | 'linked', R
     if (all.has(node.content)) linked.add(node.content)
     if (linked.has(node.content)) continue
     all.add(node.content)
-    // The file system of a Mac takes `xt_dscp.h` and `xt_DSCP.h` for one name.
+    // Compare names without case, because the file system of a Mac treats `xt_dscp.h` and `xt_DSCP.h` as the same name.
     const name = path.normalize().toLowerCase()
     if (!names.has(name) && isBundlePath(path) && !name.startsWith(reserved)) storable.push(node.content)
     names.add(name)
@@ -95,7 +101,10 @@ function surveyFiles(root: Folder, filesMax: number): Record<'own' | 'linked', R
   return { own: new Set(storable.sort((a, b) => b.bytes - a.bytes).slice(0, filesMax)), linked }
 }
 
-/** The other files are joined into 256 packs by their folder. So a change renews few packs, and each has a base for its delta. */
+/**
+ * Returns the pack for a file that does not keep its own path. Files are grouped into 256 packs by folder. So a change affects few packs,
+ * and each can be sent as a delta to its previous version.
+ */
 function packOf(path: string): string {
   const number = createHash('sha256').update(posix.dirname(path)).digest('hex').slice(0, 2)
   return `${reserved}/pack-${number}`

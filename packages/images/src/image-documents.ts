@@ -15,9 +15,9 @@ const pointer = z.object({
   annotations: z.record(z.string(), z.string()).nullish()
 })
 
-/** A list of images, or of one image's platforms. */
+/** An OCI image index: a list of images, or of one image's platforms. */
 export const indexSchema = z.object({ manifests: z.array(pointer).max(1000) })
-/** The configuration and the layers of one platform. */
+/** An OCI image manifest, which names the configuration and the layers for one platform. */
 export const manifestSchema = z.object({
   config: pointer,
   layers: z.array(pointer.extend({ size: z.number() })).max(500)
@@ -28,7 +28,7 @@ export const dockerArchiveSchema = z.array(
   z.object({ Config: z.string(), RepoTags: words, Layers: z.array(z.string()).max(500) })
 )
 
-/** Durations are in nanoseconds. */
+/** The `HEALTHCHECK` of an image. Durations are in nanoseconds. */
 const healthcheck = z.object({
   Test: words,
   Interval: z.number().optional(),
@@ -50,17 +50,17 @@ const settings = z.object({
   Healthcheck: healthcheck.nullish()
 })
 
-/** The configuration of one platform. */
+/** The OCI image configuration for one platform. */
 export const configSchema = platform.extend({
   config: settings.nullish(),
   rootfs: z.object({ diff_ids: z.array(digest) })
 })
 
-/** An entry of an index. */
+/** A reference to a manifest or a blob by its digest, such as an entry of an image index. */
 export type Pointer = z.infer<typeof pointer>
-/** A platform, with the names of Go. */
+/** The operating system and architecture of an image, under the names that Go uses, such as `amd64`. */
 export type Platform = z.infer<typeof platform>
-/** How an image wants to be run. */
+/** The run settings in an image's configuration, such as its command, user and exposed ports. */
 export type ImageSettings = z.infer<typeof settings>
 
 /** Returns the digest of a document. */
@@ -68,7 +68,7 @@ export function digestOf(bytes: Uint8Array): string {
   return `sha256:${createHash('sha256').update(bytes).digest('hex')}`
 }
 
-/** Reads a document. @param name its name in an error */
+/** Parses a JSON document, and validates it against a schema. @param name the document's name for error messages */
 export function parseDocument<T>(schema: z.ZodType<T>, bytes: Buffer, name: string): T {
   const parsed = schema.safeParse(maybeParseJson(bytes.toString()))
   if (parsed.success) return parsed.data

@@ -20,28 +20,28 @@ const otherProtocols = new Set([
   5672, 6379, 6881, 8443, 8448, 8883, 9092, 9443, 11211, 22000, 25565, 27017, 51413
 ])
 
-/** Guesses the kind of an endpoint, because an image says only whether a port has TCP or UDP. */
+/** Guesses the kind of an endpoint, because an image says only whether a port uses TCP or UDP. */
 export function kindOf(port: number, protocol = 'tcp'): Port['kind'] {
   if (protocol === 'udp') return 'udp'
   return otherProtocols.has(port) ? 'tcp' : 'http'
 }
 
-/** Returns the port for the main endpoint: the first with HTTP, or else the first without UDP. */
+/** Returns the port for the main endpoint: the first HTTP port, or else the first that is not UDP. */
 export function mainPortOf(ports: readonly Port[]): Port | undefined {
   return ports.find(each => each.kind === 'http') ?? ports.find(each => each.kind !== 'udp')
 }
 
-/** Names the endpoints. Operators have bound them by name, so a port keeps the name that it had in the last release. */
+/** Turns ports into named endpoints. A port keeps the name that it had in the last release, because operators bind endpoints by name. */
 export function endpointsFor(ports: readonly Port[], earlier: Program | undefined): Endpoints {
   const given = ports.map(each => each.name)
-  // Operators make the main endpoint public, so an admin page on loopback must not get that place.
+  // Operators make the main endpoint public. So a loopback-only port, such as an admin page, must not become the main endpoint if there is another.
   const open = ports.filter(each => each.isLocal !== true && each.kind !== 'udp')
   const mayBeMain = (port: Port): boolean => open.length === 0 || open.includes(port)
   const isSame = (a: Port, b: Endpoints[string]) => a.port === b.port && (a.kind === 'udp') === (b.kind === 'udp')
   const isShared = (port: Port): boolean => ports.some(other => other !== port && isSame(port, other))
   const knownName = (port: Port): string | undefined => {
     const same = Object.entries(earlier?.endpoints ?? {}).filter(([, old]) => isSame(port, old))
-    // The service may have got another name.
+    // If the port number is unambiguous, match by number alone, because the service may have been renamed.
     const own = same.length === 1 && !isShared(port) ? same : same.filter(([, old]) => old.process === port.process)
     return port.name ?? own.find(([old]) => !given.includes(old) && (old !== mainEndpoint || mayBeMain(port)))?.[0]
   }

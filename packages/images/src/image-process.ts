@@ -5,7 +5,7 @@ import { defined, readyMsDefault, type Program } from '@instar/core'
 import { contentAt, type Folder } from './file-tree.js'
 import type { ImageSettings } from './image-documents.js'
 
-/** What the author or the compose file says instead of the image. Durations are in nanoseconds. */
+/** The settings from the author or the compose file that override those of the image. Durations are in nanoseconds. */
 export interface Overrides extends Pick<
   ImageSettings,
   'Entrypoint' | 'Cmd' | 'WorkingDir' | 'User' | 'StopSignal' | 'Healthcheck'
@@ -13,7 +13,7 @@ export interface Overrides extends Pick<
   readonly env?: Readonly<Record<string, string>>
 }
 
-/** The fields of a process that follow from the settings of its image. */
+/** The fields of a process that are derived from the settings of its image. */
 export interface ProcessSettings extends Pick<Program, 'run' | 'ready' | 'readyMs'> {
   readonly env: Readonly<Record<string, string>>
   readonly image: Omit<NonNullable<Program['image']>, 'digest' | 'mounts'>
@@ -23,7 +23,7 @@ const pathDefault = '/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bi
 
 /** Combines the settings of an image with the overrides, by Docker's rules. */
 export function processSettingsOf(own: ImageSettings, given: Overrides, root: Folder): ProcessSettings {
-  // A new entrypoint also discards the image's command.
+  // As under Docker, overriding the entrypoint also discards the image's command.
   const run = given.Entrypoint
     ? [...given.Entrypoint.filter((word, i) => i > 0 || word !== ''), ...(given.Cmd ?? [])]
     : [...(own.Entrypoint ?? []), ...(given.Cmd ?? own.Cmd ?? [])]
@@ -62,7 +62,7 @@ function checkOf(
 ): Pick<Program, 'ready' | 'readyMs'> {
   const [kind, ...words] = Test ?? []
   if (kind !== 'CMD' && kind !== 'CMD-SHELL') return {}
-  // Docker gives up after this time. A zero stands for its default.
+  // After this time, Docker would declare the container unhealthy. A value of zero means Docker's default.
   const patienceMs = Math.round(((StartPeriod ?? 0) + (Retries || 3) * (Interval || 30e9)) / 1e6)
   return {
     ready: kind === 'CMD' ? words : [...shell, words.join(' ')],
@@ -70,7 +70,7 @@ function checkOf(
   }
 }
 
-/** Looks up `user` or `user:group` in the image's own files. Both can be numbers. */
+/** Resolves `user` or `user:group` with the image's /etc/passwd and /etc/group. Both can be names or numbers. */
 function userOf(text: string, root: Folder): { uid: number; gid: number; groups: number[]; home: string } {
   const [user = '', group = ''] = text.split(':')
   const rowsOf = (file: string): string[][] => {

@@ -12,17 +12,17 @@ import { ServiceBuilder } from './build-service.js'
 import { endpointsFor, kindOf, mainPortOf, type Port } from './image-ports.js'
 import type { Workplace } from './workplace.js'
 
-/** The author's choices that replace what an image or a compose file says. */
+/** The author's options that override the settings of an image or a compose file. */
 export type Chosen = NonNullable<Program['chosen']>
 
-/** What a release of images starts from. */
+/** The inputs for releasing an image or a compose file. `earlier` is the program of the last release. */
 export interface ImageRelease {
   readonly chosen: Chosen
   readonly earlier: Program | undefined
   readonly workplace: Workplace
 }
 
-/** The part of a program that follows from its images, with the bundles. The program is not validated yet. */
+/** A program that was derived from container images, with its bundles. The program is not validated yet. */
 export interface ImageProgram {
   readonly program: Program
   readonly bundles: readonly ProgramFiles[]
@@ -31,21 +31,24 @@ export interface ImageProgram {
   readonly privatePaths?: readonly string[]
 }
 
-/** Makes a program of one image. @throws InstarError BundleBuildFailed */
+/** Builds a program from a single image. @throws InstarError BundleBuildFailed */
 export async function buildImage(
   reference: string,
   { chosen, earlier, workplace }: ImageRelease
 ): Promise<ImageProgram> {
   const { run, config = [], ...settings } = chosen
   const builder = new ServiceBuilder(workplace)
-  // The operator's value replaces a variable of the image with the same name.
+  // Each declared configuration value overrides the image's environment variable of the same name.
   const env = Object.fromEntries(config.map(name => [name, `{${name}}`]))
   const { process, exposed } = await builder.build({ reference, overrides: { Cmd: run, env } }, earlier?.image)
   const endpoints = settings.endpoints ?? exposedEndpoint(exposed, earlier, builder.hints)
   return completed({ ...process, config, endpoints, ...defined(settings) }, builder, earlier)
 }
 
-/** Images often expose ports that they open only with more settings. Each endpoint must open, so only one port becomes an endpoint. */
+/**
+ * Chooses one of the image's exposed ports as its only endpoint. Every endpoint must open at the start, but images often expose ports that
+ * they open only with extra settings.
+ */
 function exposedEndpoint(
   exposed: readonly string[],
   earlier: Program | undefined,
@@ -70,7 +73,7 @@ function exposedEndpoint(
   return endpointsFor(main === undefined ? [] : [main], undefined)
 }
 
-/** Declares the mounted volumes, and adds the notes that concern a whole release. */
+/** Adds declarations for the mounted volumes to a program, and collects the notes for the release plan. */
 export function completed(program: Program, builder: ServiceBuilder, earlier: Program | undefined): ImageProgram {
   const processes = processesOf(program)
   const names = processes.flatMap(each => Object.values(each.image?.mounts ?? {}).flatMap(({ volume }) => volume ?? []))

@@ -6,20 +6,20 @@ import { applyLayer, contentAt, createFolder } from './file-tree.js'
 import { entriesOf } from './tar-file.js'
 import { runTool, type Workplace } from './workplace.js'
 
-/** A layout, an archive or a registry. Its answers are not verified yet. */
+/** A source of images: an OCI layout, an archive or a registry. The data that it returns is not verified yet. */
 export interface ImageStore {
   /** Returns an index or a manifest, if the store has it. */
   readonly manifest: (digest: string) => Promise<Buffer | undefined>
-  /** Returns a function that finds the configuration and the layers of a manifest on the disk. */
+  /** Makes the blobs of a manifest available on disk. Returns a function that maps the digest of its configuration or a layer to a file. */
   readonly blobs: (manifest: string) => Promise<(digest: string) => string | undefined>
 }
 
-/** The files of a layout or an archive. */
+/** An image source on the local disk: an OCI layout or an unpacked archive. */
 export interface LocalStore extends ImageStore {
   readonly fileAt: (path: string) => string | undefined
 }
 
-/** Starts the name of an image in a registry. */
+/** The prefix of a reference to an image in a registry. */
 export const registryPrefix = 'docker://'
 
 /** Splits `./layout:tag` or `./layout@sha256:…` into the path and the name of one image in it. */
@@ -36,18 +36,18 @@ export async function isImage(reference: string): Promise<boolean> {
   const { path } = splitReference(reference)
   if (existsSync(join(path, 'oci-layout')) || path.endsWith('.tar')) return true
   if (!/\.(tar\.gz|tgz|tar\.zst)$/.test(path)) return false
-  // The output of `docker save | gzip` has the same suffix as the archive of a program. Its first file shows the difference.
+  // The output of `docker save | gzip` has the same suffix as the archive of a program. The name of the first file in the archive tells them apart.
   try {
     for await (const { header, names } of entriesOf(path))
       if (header.type !== 'directory' && !/^(index\.json|manifest\.json|repositories)$/.test(names.join('/')))
         return /^(oci-layout$|(blobs\/sha256\/|sha256:)?[0-9a-f]{64}\b)/.test(names.join('/'))
   } catch {
-    // The reader of a program's archive reports a missing or damaged file.
+    // A missing or damaged file counts as no image. The code that reads a program's archive will report the error.
   }
   return false
 }
 
-/** Opens a layout, or unpacks an archive. */
+/** Opens an OCI layout folder, or unpacks an image archive. */
 export async function openLocalStore(path: string, workplace: Workplace): Promise<LocalStore> {
   const found = statSync(path, { throwIfNoEntry: false })
   if (found === undefined) throw new Error('there is no such file or folder; correct the path')
@@ -74,7 +74,10 @@ export function readDocument(file: string): Promise<Buffer> {
   return readFile(file)
 }
 
-/** Asks a registry for the digest of a name. All further requests use digests, so a tag that moves meanwhile cannot mix two images. */
+/**
+ * Resolves an image name to its digest at a registry, through skopeo. All further requests use digests, so a tag that moves meanwhile
+ * cannot mix two images.
+ */
 export async function openRegistry(
   reference: string,
   { env, newPath, progress }: Workplace
@@ -89,7 +92,7 @@ export async function openRegistry(
   }
   const inspect = (name: string) => skopeo('inspect', '--raw', ...(isLocal ? ['--tls-verify=false'] : []), name)
   progress(`Looking up ${reference}…`)
-  // With both, the digest counts, and skopeo refuses the tag.
+  // If the reference has both a tag and a digest, pass only the digest, because skopeo rejects the combination.
   const top = await inspect(repository + (pinned === undefined ? tag : `@${pinned}`))
   return {
     digest: pinned ?? digestOf(top),

@@ -27,33 +27,34 @@ import type { Workplace } from './workplace.js'
 
 /** An image whose layers are verified and applied. */
 export interface Image {
-  /** The digest of its index or manifest. An old archive of Docker has neither, so this is the image's id there. */
+  /** The digest of the image's index or manifest. An old Docker archive has neither, so its image id is used instead. */
   readonly digest: string
   readonly variants: readonly [Variant, ...Variant[]]
 }
 
 /** An image for one platform. */
 export interface Variant {
-  /** The name that Node uses, such as `linux-x64`. */
+  /** The platform under the name that Node uses, such as `linux-x64`. */
   readonly platform: string
   readonly settings: ImageSettings
   readonly root: Folder
 }
 
-/** The files of one platform on the disk. */
+/** The configuration and the layer files of one platform's image. */
 interface Parts {
   readonly config: Buffer
   readonly layers: ReadonlyArray<{ readonly file: string; readonly digest?: string }>
 }
 
 /**
- * Reads an image from a layout, an archive or a registry.
+ * Reads an image from an OCI layout, an archive or a registry.
  *
  * @param reference an absolute path, perhaps with the name of one image in it, or `docker://name:tag`
- * @param only one platform of an index, such as `linux/arm64`
+ * @param only the single platform to read from an index, such as `linux/arm64`
  */
 export async function readImage(reference: string, workplace: Workplace, only?: string): Promise<Image> {
-  // While a tree grows, V8 would enlarge its young generation to 128 MB, and let garbage reach three times the size of the tree.
+  // Limit the growth of the heap. While the file tree grows, V8 would otherwise enlarge its young generation to 128 MB, and let garbage
+  // reach three times the size of the tree.
   setFlagsFromString('--semi-space-growth-factor=1 --heap-growing-percent=20')
   const { digest, parts } = await findParts(reference, workplace, only)
   const variants: Variant[] = []
@@ -104,7 +105,10 @@ function isAttestation({ annotations, platform }: Pointer): boolean {
   return platform?.os === 'unknown' || annotations?.['io.containerd.manifest.subject'] !== undefined
 }
 
-/** After a second pull into a layout, the first entry is the old image. So the order never decides. */
+/**
+ * Creates the error for a reference that does not select exactly one image. Taking the first entry would be wrong: after a second pull into
+ * a layout, that is the old image.
+ */
 function notOneImage(name: string | undefined, known: readonly string[]): Error {
   const problem = name === undefined ? 'it does not hold exactly one image' : `${name} does not name exactly one image`
   return new Error(`${problem}; add :<name> or @<digest> to its path, from this list: ${known.slice(0, 20).join(', ')}`)
@@ -134,7 +138,10 @@ async function dockerArchive(store: LocalStore, name: string | undefined): Retur
   return { digest: image.digest, parts: [{ config: image.config, layers }] }
 }
 
-/** Follows entries of an index to the parts of each platform. An archive may list platforms whose parts it lacks. */
+/**
+ * Follows the entries of an index to the configuration and layers of each platform. It skips a platform whose blobs are missing, as they
+ * can be in an archive.
+ */
 async function partsOf(
   store: ImageStore,
   pointers: readonly Pointer[],
@@ -182,7 +189,10 @@ const architectures: Readonly<Record<string, string>> = {
   s390x: 's390x'
 }
 
-/** Selects one entry for each platform. Official images have eight platforms, so the rare ones count only if the usual two are missing. */
+/**
+ * Selects one index entry for each architecture. Official images have eight platforms, so by default the others are used only if both amd64
+ * and arm64 are missing.
+ */
 function choosePlatforms(pointers: readonly Pointer[], only: string | undefined): readonly Pointer[] {
   const [first] = pointers
   if (first !== undefined && pointers.every(each => each.digest === first.digest)) return [first]
@@ -203,7 +213,10 @@ function choosePlatforms(pointers: readonly Pointer[], only: string | undefined)
     .flatMap(([, group]) => group.toSorted((a, b) => rank(a) - rank(b)).slice(0, 1))
 }
 
-/** The lowest level runs on all machines. A missing variant means the baseline: `amd64` is `amd64/v1`, and `arm64` is `arm64/v8`. */
+/**
+ * Returns the number in a CPU variant such as `v8`; the lowest level runs on all machines. A missing variant means the baseline: `amd64` is
+ * `amd64/v1`, and `arm64` is `arm64/v8`.
+ */
 function levelOf({ architecture, variant }: Platform): number {
   return Number(/[\d.]+/.exec(variant ?? '')?.[0] ?? (architecture === 'arm64' ? 8 : 1))
 }

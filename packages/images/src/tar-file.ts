@@ -6,7 +6,7 @@ import { createGunzip, createZstdDecompress } from 'node:zlib'
 import { imageBytesMax, imageEntriesMax } from '@instar/core'
 import { extract, type Header } from 'tar-stream'
 
-/** An entry of a tar file, with the names in its path. */
+/** An entry of a tar file. `names` holds the segments of its path. */
 export interface TarEntry {
   readonly header: Header & { readonly pax?: object | null }
   readonly names: readonly string[]
@@ -14,13 +14,16 @@ export interface TarEntry {
 }
 
 const blockBytes = 512
-/** An archive can hold several platforms, and layers whose files a later layer deletes. */
+/**
+ * The limit for an uncompressed tar file. It exceeds an image's limit, because an archive can hold several platforms, and files that a
+ * later layer deletes.
+ */
 const tarBytesMax = 4 * imageBytesMax
 
 /**
  * Yields the entries of a tar file that is plain or compressed with gzip or zstd.
  *
- * @param diffId the digest of the plain tar. If it differs, the loop throws after the last entry
+ * @param diffId the expected digest of the uncompressed tar. On a mismatch, the generator throws after the last entry
  */
 export async function* entriesOf(file: string, diffId?: string): AsyncGenerator<TarEntry> {
   const hash = createHash('sha256')
@@ -31,12 +34,12 @@ export async function* entriesOf(file: string, diffId?: string): AsyncGenerator<
       if (diffId !== undefined) hash.update(chunk)
       yield chunk
     }
-    // `umoci insert` 0.4.7 ends a layer right after the last content, which tar-stream rejects.
+    // Pad the last block. `umoci insert` 0.4.7 ends a layer right after the last file's content, which tar-stream rejects.
     if (bytes % blockBytes > 0) yield Buffer.alloc(blockBytes - (bytes % blockBytes))
   }
   const archive = extract()
   const reading = pipeline(Readable.from(padded()), archive)
-  // The loop below gets the same error.
+  // This rejection can be ignored, because the loop below throws the same error.
   reading.catch(() => undefined)
   for await (const content of archive) {
     const header = content.header as TarEntry['header'] & { readonly byteOffset: number }
@@ -51,14 +54,17 @@ export async function* entriesOf(file: string, diffId?: string): AsyncGenerator<
     throw new Error(`its content does not match the diff_id ${diffId}`)
 }
 
-/** Splits a path of a tar file. An absolute path starts at the root of the image. */
+/** Splits a path in a tar file into its segments. An absolute path starts at the root of the image. */
 export function namesOf(path: string): string[] {
   const names = path.split('/').filter(name => name !== '' && name !== '.')
   if (names.includes('..')) throw new Error(`its entry ${path} lies outside the image`)
   return names
 }
 
-/** Media types are often wrong, and Docker's archives have none. So the first bytes decide. */
+/**
+ * Yields the decompressed bytes of a file. It detects the compression from the first bytes, because media types are often wrong, and
+ * Docker's archives have none.
+ */
 async function* plainBytesOf(file: string): AsyncGenerator<Buffer> {
   const descriptor = openSync(file, 'r')
   try {
@@ -70,7 +76,7 @@ async function* plainBytesOf(file: string): AsyncGenerator<Buffer> {
     const magic = read(0, 4)
     if ((magic & 0xffff) === 0x8b1f) yield* createReadStream(file).compose(createGunzip())
     else if (magic !== zstdMagic && !isSkippable(magic)) yield* createReadStream(file)
-    // Node returns only the first frame, without an error. A zstd:chunked layer has a frame for each file.
+    // Decompress each frame separately, because Node silently returns only the first one. A zstd:chunked layer has a frame for each file.
     else
       for (const range of zstdFrames(read, fstatSync(descriptor).size))
         yield* createReadStream(file, range).compose(createZstdDecompress())
@@ -85,7 +91,7 @@ function isSkippable(magic: number): boolean {
   return magic >>> 4 === 0x184d2a5
 }
 
-/** Yields the first and the last byte of each frame with content (RFC 8878, section 3.1). */
+/** Yields the byte range of each zstd frame that has content (RFC 8878, section 3.1). */
 function* zstdFrames(
   read: (position: number, bytes: number) => number,
   size: number

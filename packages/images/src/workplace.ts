@@ -1,13 +1,13 @@
 import { execFile } from 'node:child_process'
 import { errorCodeOf } from '@instar/core'
 
-/** What the build of an image needs from its command. */
+/** What the CLI command provides for building a release from images: temporary files, environment variables and progress output. */
 export interface Workplace {
-  /** Returns a new path in a private folder. The folder exists until the bundles are uploaded. */
+  /** Returns a new path in a private temporary folder. The folder exists until the bundles are uploaded. */
   readonly newPath: () => string
-  /** The environment for `skopeo`. Docker Compose gets only what it needs to start. */
+  /** The environment variables for `skopeo`. Docker Compose gets only the few that it needs to start. */
   readonly env: Readonly<Record<string, string | undefined>>
-  /** Gets a line before each step that can take long. */
+  /** Called with a progress message before each step that can take long. */
   readonly progress: (text: string) => void
 }
 

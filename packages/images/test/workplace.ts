@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { onTestFinished } from 'vitest'
 import type { Workplace } from '../src/index.js'
 
-/** Returns a workplace whose folder is removed when the test ends. */
+/** Creates the context for an image build, with a temporary folder that is removed when the test ends. */
 export function createWorkplace(env: Workplace['env'] = {}): Workplace {
   const folder = realpathSync(mkdtempSync(join(tmpdir(), 'instar-images-')))
   onTestFinished(() => rmSync(folder, { recursive: true }))

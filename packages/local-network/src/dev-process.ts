@@ -14,9 +14,9 @@ export interface DevReport {
   readonly peers: ReadonlyArray<Readonly<Record<'name' | 'data' | 'http' | 'inspect', string>>>
 }
 
-/** A running `instar dev`. Its keys go to standard input. */
+/** A running `instar dev` process. Key presses are sent to it through standard input. */
 export class DevProcess {
-  /** All that the command has reported so far. */
+  /** All reports that the command has printed so far. */
   readonly reports: DevReport[] = []
   readonly #child: ChildProcessByStdio<Writable, Readable, null>
   readonly #lines: AsyncIterator<string, undefined>
@@ -37,20 +37,23 @@ export class DevProcess {
     return this.#child.pid
   }
 
-  /** Presses keys, and returns the next report that is no output of a peer. @throws Error if that report has another type */
+  /**
+   * Sends key presses, and returns the next report. It skips reports that only carry a peer's output.
+   * @throws Error if that report has another type
+   */
   async next(type: string, keys = ''): Promise<DevReport> {
     this.#child.stdin.write(keys)
     for (;;) {
       const { value = '{}' } = await this.#lines.next()
       const report = JSON.parse(value) as DevReport
       if (report.type === type) return report
-      // A slow save can be noticed twice.
+      // `instar dev` can detect one slow save of a file twice. The second time, it reports `unchanged`, which is skipped.
       if (report.type !== 'output' && report.type !== 'unchanged')
         throw new Error(`instar dev did not report "${type}": ${JSON.stringify(this.reports.slice(-5))}`)
     }
   }
 
-  /** Sends a signal, by default that of Ctrl-C, and returns the exit code. */
+  /** Sends a signal, by default SIGINT as Ctrl-C does, and returns the exit code. */
   async stop(signal: NodeJS.Signals = 'SIGINT'): Promise<number | null> {
     this.#child.kill(signal)
     await this.#ended

@@ -64,7 +64,7 @@ export async function createLocalNetwork(init: LocalNetworkInit): Promise<LocalN
   )
 }
 
-/** A network on loopback: a trust root, keys, and any number of real peer processes. */
+/** A test network on loopback, with a trust root, keys, and any number of real peer processes. */
 export class LocalNetwork {
   readonly directory: string
   readonly keysDirectory: string
@@ -101,7 +101,7 @@ export class LocalNetwork {
     return this.peers.slice(-names.length)
   }
 
-  /** Creates a ticket with which a client can call every method at every peer. */
+  /** Creates a connection string (a ticket with a token), with which a client can call every method at every peer. */
   async clientTicket(): Promise<string> {
     const token = await (this.#token ??= this.createToken('client'))
     return encodeTicket({ ...parseTicket(await this.ticket()), token })
@@ -217,8 +217,8 @@ function toOptions(values: Record<string, string | number | boolean | readonly s
 }
 
 /**
- * Runs a command that must succeed. With `INSTAR_SET_UP_IN_PROCESS=1`, the command runs in this process, which saves most of its processor
- * time. This is not the default, because the command would disturb the measurements of the demo and the benchmarks.
+ * Runs an `instar` command, and throws if it fails. With `INSTAR_SET_UP_IN_PROCESS=1`, the command runs in this process, which saves most
+ * of its processor time. This is not the default, because the command would disturb the measurements of the demo and the benchmarks.
  */
 async function instar(args: readonly string[]): Promise<string> {
   const isInProcess = process.env['INSTAR_SET_UP_IN_PROCESS'] === '1'

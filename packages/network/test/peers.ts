@@ -43,7 +43,7 @@ export interface TestPeer {
   readonly sync: Sync
   readonly heads: HeadTopic
   readonly facts: TrustFact[]
-  /** The data of newer releases that the peer could not read. */
+  /** Descriptions of the data that the peer could not read, because a newer release of Instar wrote it. */
   readonly unreadable: readonly string[]
   readonly statements: Map<string, Announcement>
   /** For each peer that has sent an announcement: whether it is admitted now, and why. */
@@ -78,7 +78,7 @@ export interface TestPeerInit {
   readonly syncLimits?: Partial<typeof syncLimits>
   /** If true, the trust documents decide which peers are admitted. Otherwise all peers are. */
   readonly judges?: boolean
-  /** Selects peers that need a certificate even without `judges`. */
+  /** Selects peers whose admission is checked against the trust documents even if `judges` is not set. */
   readonly isStranger?: (peer: string) => boolean
   readonly namedPeers?: ReadonlySet<string>
   /** If true, the peer still has to choose its first version from the announcements of other peers. */
@@ -191,7 +191,7 @@ export async function startPeer(init: TestPeerInit): Promise<TestPeer> {
       admission.heard(statement)
     }
   })
-  // Many tests invent members, which a roll call would find absent.
+  // The default `lostAfterMs` is long, because many tests make up members that do not run. A roll call would mark those as silent.
   const liveness = new Liveness({ overlay, announcements, lostAfterMs: init.lostAfterMs ?? 3_600_000, log })
   const sync = new Sync({
     liveness,

@@ -5,5 +5,5 @@ import type { Now } from '@instar/core'
 export const wallMs = (): number => Date.now()
 export const monoMs = (): number => performance.now()
 
-/** Reads both clocks, for the functions of the core. */
+/** Returns the current wall clock time and monotonic time, in the form that the core's functions take. */
 export const readNow = (): Now => ({ wallMs: wallMs(), monoMs: monoMs() })

@@ -15,7 +15,7 @@ export {
   type StoredMount,
   writableFolders
 } from './operator/settings/stopped-peer.js'
-// The packed package has its own copy of these classes, so `instanceof` needs them from here.
+// The published package bundles its own copy of these error classes. Callers must import them from here, or `instanceof` fails.
 export { CallError, InstarError } from '@instar/core'
 export { instarVersion } from '@instar/core'
 export { loadStoredReleases, type PeerPosition } from './peer/stored-releases.js'

@@ -3,10 +3,16 @@ import { fileURLToPath } from 'node:url'
 import { crc32 } from 'node:zlib'
 import { childModule } from '@instar/host'
 
-/** The folder of the unpacked archive or the clone from which this process runs. A package of npm has another layout. */
+/**
+ * The root folder of the Instar installation that this process runs: an unpacked archive or a git clone. An npm package has another layout,
+ * so this path does not apply there.
+ */
 export const installationFolder = fileURLToPath(new URL('../../..', import.meta.url))
 
-/** These files tell two builds of Instar apart: by the number of the release, and by the code that the next host would run. */
+/**
+ * The files whose checksums identify a build of Instar: `package.json` with the release number, and the module that the next host process
+ * would run.
+ */
 const files = [new URL('../package.json', import.meta.url), childModule]
 
 let known: { readonly times: string; readonly checksums: string } | undefined
@@ -17,7 +23,7 @@ export function isInstarReplaced(): boolean {
   return checksums() !== checksumsAtStart
 }
 
-/** Returns a sentence for the operator if the peer must restart to match its files. */
+/** Returns a message for the operator if Instar's files have changed since the start, so that the peer must restart. */
 export function installationProblem(): string | undefined {
   return isInstarReplaced()
     ? 'Instar was updated or moved on this machine, so no upgrade starts: restart this peer, or put the files of Instar back'
@@ -31,7 +37,7 @@ function checksums(): string | undefined {
     if (known?.times !== times.join())
       known = { times: times.join(), checksums: files.map(file => crc32(readFileSync(file))).join() }
   } catch {
-    // A failed read, for example with too many open files, proves no change. The next call reads again.
+    // A failed read, for example with too many open files, does not mean that the files have changed. The next call reads them again.
   }
   return known?.checksums
 }

@@ -1,4 +1,5 @@
-// Builds the inputs of the planner. The service has the class `Shop`. A contract has one query, and the tests call it by that query's name.
+// Builders for the inputs of the planner. The test service has the class `Shop`. Each contract has a single query, and the tests identify
+// the contract by that query's name, such as `a`.
 import type { BuiltBundle, ContractFacts, ModuleFacts } from '@instar/bundler'
 import {
   appendVersion,
@@ -23,11 +24,14 @@ import { expect } from 'vitest'
 import type { Draft } from '../src/draft/draft-upgrade.js'
 import type { BuiltClass, Knowledge, ReleaseTerms } from '../src/draft/inputs.js'
 
-/** How a version changes one class. The default is a patch of `Shop`. A program stays a program, and keeps its settings. */
+/**
+ * How a version changes one class. The default is a patch of `Shop`. If the class is a program in the base version, it stays a program with
+ * the same settings.
+ */
 interface Change extends Partial<Omit<ClassUpgrade, 'program'>> {
-  /** The name of the contract. Default: that of the base, or `a`. */
+  /** The name of the contract. Default: the contract of the base version, or else `a`. */
   readonly contract?: string
-  /** The name of the code. Default: `v1` in version 1, and so on. */
+  /** A label for the code, from which the bundle's hash and the entry file's name are derived. Default: `v1` in version 1, and so on. */
   readonly code?: string
   readonly program?: Partial<Program>
 }
@@ -48,11 +52,11 @@ export const first: Version = {}
 export const shopAndMail: Version = { classes: [{}, { newClass: 'Mail' }] }
 /** A release of a program. */
 export const folder: Version = { program: {} }
-/** New code with the same contract. */
+/** A patch: new code with the same contract. */
 export const patch: Version = {}
 /** An upgrade that keeps the contract, and converts the state. */
 export const transform = { transform: 'whole' } as const
-/** A release of a program with the `--migrate` of Instar 0.3.0. */
+/** A release of a program that migrates its data with a single command, as the option `--migrate` of Instar 0.3.0 declared it. */
 export const migrate: Version = { ...transform, program: { migrate: ['convert'] } }
 /** An upgrade with direct simulation objects. */
 export const direct = (contract: string): Version => ({ contract, future: 'direct', past: 'direct', ...transform })
@@ -68,7 +72,7 @@ export const twin = (contract: string): Version => ({
 export const beta = (base: number, more?: Version): Version => ({ channels: { beta: base }, ...more })
 /** A release that follows `base` in the channel `stable`, in a network with channels. */
 export const stable = (base: number, more?: Version): Version => ({ channels: { stable: base }, ...more })
-/** A release of a program with these steps in its folder. */
+/** A release of a program whose folder contains migration steps with these names. */
 export const withSteps = (...names: string[]): Version => ({ steps: { files: stepFiles(...names) } })
 /** An update of Instar. */
 export const update = (release = '0.5.0'): Version => ({
@@ -76,7 +80,7 @@ export const update = (release = '0.5.0'): Version => ({
   instar: { release, files: {}, schedule, stableMs: 0 }
 })
 
-/** Returns the files of steps. The part behind the hyphen stands for the code, so `1-a` and `2-a` have the same hash. */
+/** Maps the names of migration steps to their hashes. A hash depends only on the part after the hyphen, so `1-a` and `2-a` count as the same code. */
 export function stepFiles(...names: string[]): Steps['files'] {
   return Object.fromEntries(names.map(name => [name, sha256Hex(name.replace(/.*-/, '')).slice(0, 8)]))
 }
@@ -90,12 +94,12 @@ const hashContract = (query: string, name: string) => sha256Hex(toCanonicalJson(
 const findContract = ({ newClass, contract }: ClassUpgrade) =>
   ['a', 'b', 'c', 'd'].find(each => hashContract(each, newClass) === contract)!
 
-/** Returns a program whose files have the name `code`. */
+/** Creates a program. The hash of its files is derived from the label `code`. */
 export function createProgram(code: string, settings?: Partial<Program>): Program {
   return { run: ['shop'], config: [], ...settings, files: { any: sha256Hex(code) } }
 }
 
-/** Returns the log of these versions, which begin with version 1. It calls no function of the planner. */
+/** Creates a version log from these versions, the first of which is version 1. It uses no function of the planner. */
 export function createLog(...versions: Version[]): VersionLog {
   return versions.reduce(publish, [])
 }
@@ -138,7 +142,7 @@ function toUpgrade(change: Change, log: VersionLog, from: number, base: number):
     newClass,
     contract,
     compatible,
-    // All folders with one contract share a module.
+    // All program releases with the same contract share one module, and so have the same bundle.
     bundle: program ? contract : sha256Hex(newClass + code),
     entry: `${code}.mjs`,
     state: program ? 'directory' : 'managed',
@@ -181,7 +185,7 @@ export function programModule(code = 'new', settings?: Partial<Program>, steps?:
 /** What a peer announces about one version. */
 export type Progress = NeighbourStatus['versions'][number]
 
-/** Returns the live member `ada`, which has committed the version that it runs. */
+/** Returns the status of a live member named `ada`, which runs this version and has committed it. */
 export function peerAt(running: number, more?: Partial<NeighbourStatus>): NeighbourStatus {
   const member = { peer: 'ada', class: 'Shop', instar: '0.5.0', admitted: true, reachable: true }
   return { ...member, running, floor: running, versions: [], ...more } as NeighbourStatus
@@ -190,25 +194,25 @@ export function peerAt(running: number, more?: Partial<NeighbourStatus>): Neighb
 /** Like {@link peerAt}, in the channel `beta`. */
 export const testerAt = (running: number, more?: Partial<NeighbourStatus>) =>
   peerAt(running, { channel: 'beta', ...more })
-/** A member that has stayed at the version before this one, because this one has failed. */
+/** Returns a member at which this version has failed, so that it still runs the previous version. */
 export const failedAt = (version: number, more?: Partial<Progress>) =>
   peerAt(version - 1, { versions: [{ version, phase: 'failed', reason: 'it crashed', ...more }] })
 /** A member that runs this version on trial. */
 export const onTrial = (version: number, more?: Partial<Progress>) =>
   peerAt(version, { floor: version - 1, versions: [{ version, phase: 'trial', ...more }] })
-/** The same member, after it has gone silent. */
+/** Returns a copy of the member that is unreachable. */
 export const silent = (peer: NeighbourStatus) => ({ ...peer, reachable: false })
-/** The same member, in the channel `beta`. */
+/** Returns a copy of the member that follows the channel `beta`. */
 export const inBeta = (peer: NeighbourStatus) => ({ ...peer, channel: 'beta' })
 
-/** What the author's peer knows besides the log. */
+/** The contents of the status of the author's peer: other peers, halts, forks and its own version. */
 export interface Situation {
   /** The other peers. They get the names ada, ben, cy and dan, in this order. */
   readonly peers?: readonly NeighbourStatus[]
   readonly halted?: readonly number[]
   readonly reverted?: readonly number[]
   readonly forks?: readonly number[]
-  /** The version that the author's peer `me` has committed. Without it, that peer is a visitor. */
+  /** The version that the author's peer `me` has committed. If absent, that peer has not joined, and runs no service. */
   readonly localVersion?: number
   /** Further fields of the status. */
   readonly local?: Partial<Record<keyof PeerStatus, unknown>>
@@ -238,7 +242,7 @@ export function createStatus({
   } as unknown as PeerStatus
 }
 
-/** Returns the knowledge of a peer that has the code of all these versions. */
+/** Creates the planner's context for a peer that has the code of all these versions. */
 export function createKnowledge(versions: Version[], situation?: Situation): Knowledge {
   const log = createLog(...versions)
   const at = async (newClass: string, version: number): Promise<BuiltClass> => {
@@ -257,7 +261,7 @@ export function createKnowledge(versions: Version[], situation?: Situation): Kno
   return { log, status: createStatus(situation), published: { at } }
 }
 
-/** The terms of a release. All durations differ, so that a test notices a mix-up. */
+/** The settings of a test release. All durations differ, so that a test fails if the code confuses two of them. */
 export const terms: ReleaseTerms = {
   title: 'Next',
   notes: '',
@@ -276,11 +280,14 @@ export function listUpgrades({ descriptor }: Draft): string[] {
   return descriptor.classes.map(each => `${sourceVersionOf(each, descriptor.version)} ${each.entry}`)
 }
 
-/** Returns the hints of a draft, without the comparison of contracts that each patch has. */
+/** Returns the hints of a draft, except the hint about the contract comparison, which every patch has. */
 export const listHints = ({ hints }: Draft) => hints.filter(each => !each.startsWith('The contract of'))
 
-/** Matches a text that contains these words. */
+/** Matches any string that contains this text. */
 export const containing = (words: string): unknown => expect.stringContaining(words)
 
-/** Matches the error for open questions whose text has these words, and which these options answer. */
+/**
+ * Matches the error with which the planner asks the author to confirm something. Its message must contain the given text, and it must
+ * suggest exactly these command-line options.
+ */
 export const asking = (words: string, options: string) => ({ message: containing(words), options: options.split(' ') })

@@ -1,5 +1,5 @@
-// The commands of `instar exec`. They join the program's processes. If the program is down, they get a network and roots of their own, with
-// the processes on which they depend. The program then cannot start until they end.
+// Runs the commands of `instar exec`. They run alongside the program's processes. If the program is down, they get their own network and
+// root file systems, and the processes on which they depend are started. The program then cannot start until the commands have exited.
 
 import { addAbortListener } from 'node:events'
 import { constants } from 'node:os'
@@ -12,18 +12,18 @@ import type { ProgramRunner } from './processes/program-runner.js'
 import { StateRecord, type RecordPlace } from './switch/state-record.js'
 import { jobOf } from './switch/switch-steps.js'
 
-/** A command of the operator. */
+/** The operator's request to run a command with `instar exec`. */
 export interface ExecRequest {
-  /** Default: the main process. */
+  /** The name of the process in whose environment the command runs. Default: the main process. */
   readonly process?: string | undefined
   readonly command: readonly string[]
   readonly terminal?: TerminalSize | undefined
 }
 
-/** A command that runs. The caller must read both output streams to their end, or destroy them. */
+/** A running command of `instar exec`. The caller must read both output streams to their end, or destroy them. */
 export interface Exec extends Pick<RunningCommand, 'streams'> {
   readonly resize: (size: TerminalSize) => void
-  /** `message` is set if the peer has ended the command. Never rejects. */
+  /** `message` is set if the peer has terminated the command. Never rejects. */
   readonly exited: Promise<{ readonly code: number; readonly message?: string | undefined }>
 }
 
@@ -37,7 +37,7 @@ interface Surroundings extends Omit<RecordPlace, 'stateDirectory'> {
 /** How long an interrupted command may clean up. */
 const cleanUpMs = 2000
 
-/** Prepares the files of a program that is down. @throws InstarError */
+/** Prepares the files and databases of a program that is down, so that `instar exec` can run a command on them. @throws InstarError */
 export async function enterForExec(
   { runner, host, config, dataProblem, network, tables }: Surroundings,
   plan: HostPlan | undefined,
@@ -87,7 +87,7 @@ export class Execs {
     return this.#own?.job.version
   }
 
-  /** Starts a command, which `signal` ends. @param enter prepares the files of a program that is down @throws InstarError */
+  /** Starts a command, which is stopped when `signal` aborts. @param enter prepares the files of a program that is down @throws InstarError */
   async start(request: ExecRequest, signal: AbortSignal, enter: () => Promise<ProgramJob>): Promise<Exec> {
     const { started } = this.#runner
     const { job, processes } = started ?? (this.#own ??= await openFor(await enter()))

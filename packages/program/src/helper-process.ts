@@ -1,4 +1,5 @@
-// The process that works on files as the root of the containers. It runs the same functions as the peer, with more rights.
+// The file helper: a process that works on files as root of the containers' user namespace. It runs the same functions as the peer, but
+// with more privileges. The peer calls these functions by name over IPC.
 
 import { noLinks, removeDirectory, sizeWithin } from '@instar/disk'
 import { findRootDatabases } from './count/root-databases.js'
@@ -47,7 +48,7 @@ const channel = new Channel(message => process.send?.(message), {
   forgetCopy: (id: string) => copies.delete(id)
 })
 process.on('message', (message: Message) => channel.receive(message))
-// A service manager may signal all processes, while the peer still needs its helper.
+// A service manager may signal all processes at once. The helper ignores that, because the peer needs it during its own shutdown.
 for (const signal of ['SIGTERM', 'SIGINT']) process.on(signal, () => undefined)
-// A new peer may start at once, and must be alone with the files.
+// The helper exits as soon as its peer is gone, because a new peer may start at once and needs exclusive access to the files.
 process.on('disconnect', () => process.kill(process.pid, 'SIGKILL'))

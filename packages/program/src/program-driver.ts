@@ -1,7 +1,8 @@
-// The driver of programs. It runs the program in its own processes, and needs a host only for the code in a module (program-module.ts).
+// The driver of programs. It runs the program as separate processes, and needs a host process only for the code in the program's module
+// (program-module.ts).
 //
-// The driver does one thing at a time. It reports the exit of a process only between two switches. The other processes of the
-// program keep running, and the core's next switch to the same plan starts only the missing one.
+// The driver serializes its operations, so it reports the exit of a process only between two switches. The other processes of the program
+// keep running, and the core's next switch to the same plan starts only the missing one.
 
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import {
@@ -60,14 +61,14 @@ export interface ProgramDriverInit extends Omit<RecordPlace, 'stateDirectory'> {
   readonly runner: ProgramRunner
   readonly host: ModuleHost
   readonly scratch: ScratchFolder
-  /** Returns the operator's present configuration values. */
+  /** Returns the operator's current configuration values. */
   readonly config: () => ConfigValues
-  /** Returns a sentence if no program may run on the data that is there now. Default: no check. */
+  /** Returns an error message if no program may run on the current data. Default: no check. */
   readonly dataProblem?: () => string | undefined
-  /** Returns the recent reads that a rehearsal replays. Absent if the operator has switched that off. */
+  /** Returns the recent reads that a rehearsal replays. Absent if the operator has disabled the replay. */
   readonly sample?: (() => readonly SampledRead[]) | undefined
   readonly onExit: (exit: ServiceExit) => void
-  /** Runs once for each switch whose result has `isMigrating`. */
+  /** Called with the outcome of the first start, once for each switch whose result has `isMigrating`. */
   readonly onFirstStart?: (version: number, outcome: FirstStartOutcome) => void
   readonly log: Logger
 }
@@ -91,18 +92,18 @@ export class ProgramDriver implements Driver {
   readonly #module: ProgramModule
   readonly #execs: Execs
   readonly #cleanup: BackgroundCleanup
-  /** The last plan for the version of the data, even if its program has never started. */
+  /** The last plan whose version matches the version of the data, even if its program never started. */
   #tried: HostPlan | undefined
   #last: Serving | undefined
-  /** Whether the core takes the service for running. */
+  /** Whether the core considers the service to be running. */
   #isUp = false
   #switches = 0
   #calls = 0
-  /** Says why the last change of the release did not overlap, although its authors allow that. */
+  /** A warning that explains why the last switch did not overlap the releases, although the authors allow an overlap. */
   #noOverlap: string | undefined
   #firstStart: Promise<FirstStartOutcome> | undefined
   #firstStartReported = Promise.resolve()
-  /** The last failure of a rollback that the stop of the bad release has not mended. */
+  /** The last failure of a rollback that persisted even after the bad release was stopped. */
   #lastingFailure: Failure | undefined
   #hostStart: Promise<void> | undefined
 
@@ -129,7 +130,7 @@ export class ProgramDriver implements Driver {
     )
   }
 
-  /** Sentences for the status about the running program, and about the files that earlier images have left behind. */
+  /** Warnings for `instar status` about the running program, and about the files that earlier images have left behind. */
   get warnings(): readonly string[] {
     const { leavingWords, started } = this.#init.runner
     const all = [leavingWords, this.#noOverlap, ...(started?.processes.warnings ?? []), ...this.#cleanup.warnings]
@@ -146,14 +147,14 @@ export class ProgramDriver implements Driver {
 
   async whileClosed<T>(work: () => Promise<T>, signal?: AbortSignal): Promise<Closed<T>> {
     for (;;) {
-      // The wait takes no turn, so that a halt or a repair can pass.
+      // Wait outside the driver's queue, so that a halt or a repair is not blocked meanwhile.
       await this.awaitFirstStart(signal)
       const closed = await this.#asSwitch(() => this.#maybeClose(work))
       if (closed !== undefined) return closed
     }
   }
 
-  /** Waits until a stop of the program would interrupt no first start (R25). @throws if `signal` aborts */
+  /** Waits until any first start has ended, so that stopping the program cannot interrupt a migration (R25). @throws if `signal` aborts */
   async awaitFirstStart(signal: AbortSignal = this.#stopping.signal): Promise<void> {
     await unlessAborted(this.#firstStartReported, signal)
   }
@@ -176,7 +177,7 @@ export class ProgramDriver implements Driver {
     runner.markForRestart(processes.map(each => each.name))
   }
 
-  /** Runs a command of the operator, after any switch that has begun. @throws InstarError */
+  /** Runs a command of `instar exec`, after any switch that is in progress. @throws InstarError */
   async exec(request: ExecRequest, signal: AbortSignal): Promise<Exec> {
     const tidy = () => this.#inTurn(async () => this.#execs.isIdle && this.#execs.end(''))
     try {
@@ -189,7 +190,10 @@ export class ProgramDriver implements Driver {
     }
   }
 
-  /** Writes the own databases to a backup, and returns their names. Call it in `whileClosed`. @throws InstarError DatabaseFailed */
+  /**
+   * Dumps the program's own (not shared) databases to a backup, and returns their names. Call it in `whileClosed`.
+   * @throws InstarError DatabaseFailed
+   */
   async backUpDatabases(to: string, signal: AbortSignal): Promise<string[] | undefined> {
     return this.#last && databasesOf({ ...this.#last.program.job, signal })?.backUp(to)
   }
@@ -205,7 +209,7 @@ export class ProgramDriver implements Driver {
   async rehearseState(rehearsal: StateRehearsal): Promise<StateRehearsalResult> {
     const { config, host, ...shared } = this.#init
     const init = { ...shared, ...rehearsal, visit: host.visit.bind(host) }
-    // A rehearsal uses the snapshots of the next switch, so it begins between two switches. It then holds none up.
+    // A rehearsal uses the snapshots of the next switch, so it must begin between two switches. It then runs outside the queue, and blocks no switch.
     const [result] = await this.#inTurn(
       () => [rehearseProgram({ ...init, values: config(), serving: this.#last })] as const
     )
@@ -225,7 +229,7 @@ export class ProgramDriver implements Driver {
   async probe(probe: Probe, signal: AbortSignal): Promise<ProbeOutcome> {
     const { runner, host } = this.#init
     if (probe.method === readyProbeMethod) return askReady(runner, probe)
-    // The start of a host must not count against the probe's time limit.
+    // Start the host process first, so that its start does not count against the probe's timeout.
     if (this.serving && !host.serving) await this.#startHost()
     return host.probe(probe, signal)
   }
@@ -235,7 +239,7 @@ export class ProgramDriver implements Driver {
     const warn = (err: unknown): undefined => {
       log.warn({ err }, 'could not clean up old states; the next cleanup tries again')
     }
-    // A switch can take minutes. The next cleanup then deletes the states.
+    // Do not wait for a running switch, which can take minutes. The next cleanup then deletes the states.
     if (this.#switches === 0) await this.#inTurn(() => this.#releaseStates(stay)).catch(warn)
     if (isAsked) await this.#cleanup.done
     if (this.#switches === 0 && stay !== 'all')
@@ -274,7 +278,7 @@ export class ProgramDriver implements Driver {
       await host.stop()
       await Promise.all([runner.stop(), this.#cleanup.cancel()])
       runner.gate.open()
-      // Without the fingerprints, the next release only takes longer.
+      // A failure is ignored: without the fingerprints, the next upgrade only takes longer.
       if (this.#last) await oldStates.saveAllFingerprints(runner.environment).catch(() => undefined)
     })
   }
@@ -283,12 +287,12 @@ export class ProgramDriver implements Driver {
     this.#switches++
     return this.#inTurn(work).finally(() => {
       this.#switches--
-      // Some calls may wait for a host that the new plan does not have.
+      // Calls may have been queued for a host process, which the new plan did not start. Start one for them.
       if (this.#calls > 0) void this.#startHost()
     })
   }
 
-  /** Returns undefined if another first start has begun meanwhile. */
+  /** Stops the program, runs `work`, and starts the program again. Returns undefined if another first start has begun in the meantime. */
   async #maybeClose<T>(work: () => Promise<T>): Promise<Closed<T> | undefined> {
     if (!this.#isUp || this.#last === undefined)
       throw new InstarError('Stopped', 'The program is not running at this peer: see `instar status`.')
@@ -306,21 +310,21 @@ export class ProgramDriver implements Driver {
       working = work()
       await Promise.allSettled([working])
     })
-    // The core has not ordered this switch, so it learns only here that the program is down.
+    // The core did not request this switch, so only this report tells it that the program is down.
     if (!switched.ok && !switched.restored) this.#report({ plan, cause: switched.error.message })
     if (!switched.ok) throw switched.error
     invariant(working !== undefined, 'a successful switch has closed the state')
     return { result: await working, pauseMs: switched.timings.pauseMs }
   }
 
-  /** Reports the outcome of the first start that an upgrade has begun. Describes that start, if there is one. */
+  /** If an upgrade has begun a new first start, arranges to report its outcome, and returns its fields for the switch result. */
   #followFirstStart({ job, processes }: RunningProgram): Record<'isMigrating' | 'writesOutside', boolean> | undefined {
     const { firstStart } = processes
     if (firstStart === undefined || firstStart === this.#firstStart) return undefined
     this.#firstStart = firstStart
     this.#firstStartReported = firstStart.then(outcome =>
       this.#inTurn(async () => {
-        // The core must get the result of the last switch first.
+        // Yield to the event loop, so that the core receives the result of the last switch first.
         await nextTurn()
         if (!this.#stopping.signal.aborted) this.#init.onFirstStart?.(job.version, outcome)
       })
@@ -349,7 +353,7 @@ export class ProgramDriver implements Driver {
         { plan: plan.plan, stage: clock.stage, code: error.code },
         `the program was not switched: ${error.message}`
       )
-      // The old version cannot run on a state that has the new version (R13).
+      // Restart the previous plan only if the state still has its version. The old version cannot run on an upgraded state (R13).
       const canReturn =
         previous !== undefined && (recorded?.current ?? previous.object.version) === previous.object.version
       if (!this.serving) this.#isUp = canReturn && (await this.#serveAgain(previous, onRecord))
@@ -360,7 +364,7 @@ export class ProgramDriver implements Driver {
   }
 
   async #serveAgain(last: HostPlan, onRecord: (meta: StateMeta) => void): Promise<boolean> {
-    // Without its steps, the plan cannot repeat an upgrade or a rollback.
+    // Remove the steps and the rollback from the plan, so that this restart cannot repeat either.
     const plan = { ...last, steps: [], rollBack: undefined }
     try {
       await this.#serve({ plan, clock: new SwitchClock(), signal: this.#stopping.signal, onRecord })
@@ -372,7 +376,7 @@ export class ProgramDriver implements Driver {
     }
   }
 
-  /** Brings the program and its translators to a plan. The program restarts only if it must. */
+  /** Makes the program and its translators run a plan. The program restarts only if necessary. */
   async #serve(order: Order): Promise<StateMeta> {
     const { runner, host, config, dataProblem } = this.#init
     const { plan, clock, signal, whileClosed } = order
@@ -387,7 +391,7 @@ export class ProgramDriver implements Driver {
     if (runner.started?.job.version !== version) await this.#execs.end(`it switches to version ${version}`)
     const reconcile = () => runner.reconcile(jobOf(init, plan.object), () => host.close())
     if (whileClosed === undefined && (await reconcile()) && last !== undefined) {
-      // The host of translators changes the record itself.
+      // The translators' host process updates the state record itself.
       if (hasTranslators(plan)) return this.#release(plan, last.meta, { signal, onStage: clock.reached })
       await this.#module.loadRoutes(plan, signal)
       await host.close()
@@ -397,7 +401,10 @@ export class ProgramDriver implements Driver {
     return this.#replace(init).catch((thrown: unknown) => this.#maybeStopAndReplace(init, thrown))
   }
 
-  /** Repeats a rollback whose preparation may have lacked something that the bad release holds, such as all processes or a port (R27). */
+  /**
+   * Stops the bad release, and retries a rollback whose preparation has failed. That release may have held a resource that the rollback
+   * needs, such as a port or all available processes (R27).
+   */
   async #maybeStopAndReplace(init: ProgramSwitch, thrown: unknown): Promise<StateMeta> {
     const { runner, host, log } = this.#init
     const failure = toDriverError(thrown, init.signal)
@@ -413,7 +420,7 @@ export class ProgramDriver implements Driver {
     })
   }
 
-  /** Stops the running program, if any, and starts that of a plan. */
+  /** Stops the running program, if any, and starts the program of the plan. */
   async #replace(init: ProgramSwitch): Promise<StateMeta> {
     const [{ host }, last] = [this.#init, this.#last]
     const { plan, clock, signal, whileClosed } = init
@@ -437,7 +444,7 @@ export class ProgramDriver implements Driver {
     return meta
   }
 
-  /** Starts the translators of a plan whose program runs, and lets the callers through. Returns the newest record. */
+  /** Starts the translators of a plan whose program is running, and opens the gate for requests. Returns the newest state record. */
   async #release(plan: HostPlan, recorded: StateMeta, options?: SwitchOptions): Promise<StateMeta> {
     const { runner } = this.#init
     const program = runner.started
@@ -450,7 +457,7 @@ export class ProgramDriver implements Driver {
     return meta
   }
 
-  /** Starts a host for the calls of a program without translators. Never rejects. */
+  /** Starts a host process on demand, for calls to a program without translators. Never rejects. */
   #startHost(): Promise<void> {
     const { host, log } = this.#init
     const isUnhosted = (last: Serving | undefined): last is Serving =>
@@ -464,12 +471,12 @@ export class ProgramDriver implements Driver {
   }
 
   async #crashed(exit: Pick<ServiceExit, 'cause' | 'process' | 'crash'>, isMissing: () => boolean): Promise<void> {
-    // The core must get the result of the last switch first.
+    // Yield to the event loop, so that the core receives the result of the last switch first.
     await nextTurn()
     const plan = this.#last?.plan
     if (plan === undefined || !isMissing()) return
     const crash = { ...exit.crash, suspect: plan.object.revision }
-    // The core may be in a long pause before it restarts another process.
+    // Report the crash although the service is already down. The core may be in a long restart backoff for another process.
     if (!this.#isUp && exit.process !== undefined) this.#report({ ...exit, plan, crash })
     await this.#end({ ...exit, crash })
   }

@@ -1,4 +1,4 @@
-// A program needs a host only for the code in its module:
+// A program needs a host process only for the code in its module:
 //
 // - Translators run in a host for as long as the plan has any.
 // - If a program has routes but no translators, a host reads the routes once, and ends.
@@ -11,19 +11,22 @@ import { withPort, type RunningProgram } from './processes/program-runner.js'
 import type { Visit } from './rehearsal/replay-target.js'
 import { hasTranslators } from './switch/state-record.js'
 
-/** Runs the code in a program's module. The driver of classes can do that. It reports the exits of its host itself. */
+/**
+ * The host process that runs the code in a program's module. The driver of classes implements this interface, and reports exits of that
+ * process itself.
+ */
 export interface ModuleHost extends Driver {
-  /** Holds new calls, lets the running ones end, and waits until no process is left. */
+  /** Queues new calls, drains the running ones, and waits until the host process has exited. */
   close(): Promise<void>
-  /** Makes calls wait if no process serves them. */
+  /** Queues calls while no host process serves them. */
   hold(): void
   readonly visit: Visit
 }
 
-/** The routes and translators of a program. Methods throw the errors of the host. */
+/** Loads the routes of a program, and runs its translators. The methods throw the errors of the host process. */
 export class ProgramModule {
   readonly #host: ModuleHost
-  /** The routes of each bundle that a host has read. */
+  /** Caches the routes that a host process has read, by bundle. */
   readonly #routes = new Map<string, FacadeDescription['methods']>()
 
   constructor(host: ModuleHost) {
@@ -43,7 +46,10 @@ export class ProgramModule {
     this.#routes.set(bundle, await this.#host.visit(plan, signal, ({ facades }) => facades[0]?.methods ?? []))
   }
 
-  /** Starts the translators of a plan, if it has any. Returns the served routes, and the newest record, which their host may have changed. */
+  /**
+   * Starts the translators of a plan, if it has any. Returns the served routes, and the newest state record, which the translators' host
+   * process may have changed.
+   */
   async serve(
     plan: HostPlan,
     program: RunningProgram,
@@ -61,7 +67,7 @@ export class ProgramModule {
     )
   }
 
-  /** Starts a host whose calls go to the running program. */
+  /** Starts a host process that forwards its calls to the running program. */
   async startHost(plan: HostPlan, program: RunningProgram, options?: SwitchOptions): Promise<Served | undefined> {
     const switched = await this.#host.switchTo(withPort(plan, program), options)
     if (!switched.ok) throw switched.error

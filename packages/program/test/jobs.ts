@@ -6,19 +6,22 @@ import type { Sandbox } from '@instar/sandbox'
 import type { FolderVolumes, VolumeMount } from '../src/files/folder-volumes.js'
 import { temporary } from './files/folders.js'
 
-/** The least that a program declares. */
+/** A program with only the required fields. */
 export const plainProgram: ProgramPlan = { bundle: 'new', run: ['serve'], config: [] }
-/** The least that an image declares. */
+/** An image with only the required fields. */
 export const image = { digest: `sha256:${'0'.repeat(64)}` }
 
-/** Creates these folders in a root that ends with the test, and returns that root. */
+/** Creates these folders in a temporary root folder, which is removed when the test ends. Returns that root. */
 export function createTree(...folders: string[]): string {
   const root = realpathSync(temporary(tmpdir()))
   for (const folder of folders) mkdirSync(join(root, folder), { recursive: true })
   return root
 }
 
-/** Describes the main process of a program in a sandbox. Its bundles, its `state` and the peer's `keys` lie in `root`. */
+/**
+ * Creates the inputs for starting a program's main process in a sandbox. The bundles, the `state` folder and the peer's `keys` folder are
+ * all in `root`.
+ */
 export function createJob(root: string, fields: Partial<ProgramPlan> = {}, folders: VolumeMount[] = []) {
   const program = { ...plainProgram, ...fields }
   const volumes: Partial<FolderVolumes> = {

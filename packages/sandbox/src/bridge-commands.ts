@@ -1,8 +1,8 @@
 // Builds the input of `ip -batch` that connects containers. Each network of a compose file is a bridge, so no packet passes between two
 // containers without a common network.
 //
-// A container has the same address on all its bridges, and so has the peer. The first interface has the route to the whole block of 32
-// addresses. A neighbour on a later bridge gets a route of its own. Both sides choose their lowest common bridge.
+// A container has the same address on all its bridges, and so does the peer. A container's first interface has the route to the whole block
+// of 32 addresses. A container that is reachable only over another bridge gets a host route. Both sides choose their lowest common bridge.
 
 /** The network namespace of a container. */
 export interface BridgeMember {
@@ -12,13 +12,13 @@ export interface BridgeMember {
 }
 
 interface RunningMember extends BridgeMember {
-  /** A process in the namespace. */
+  /** The id of a process in the container's network namespace. */
   readonly pid: number
-  /** Pasta has taken the name eth0. */
+  /** Whether pasta runs in the namespace. If so, pasta's interface already has the name eth0. */
   readonly hasPasta: boolean
 }
 
-/** Returns the commands for the namespace that has the bridges. They also create the interfaces of the members. */
+/** Returns the `ip` commands for the network namespace that contains the bridges. They also create the veth interfaces of the containers. */
 export function toBridgeCommands(address: string, members: readonly RunningMember[]): string[] {
   const bridges = [...new Set([0, ...members.flatMap(each => each.bridges)])]
   return [
@@ -38,7 +38,7 @@ export function toBridgeCommands(address: string, members: readonly RunningMembe
   ]
 }
 
-/** Returns the commands for the namespace of one member. */
+/** Returns the `ip` commands that set up the addresses and routes in one container's network namespace. */
 export function toMemberCommands(member: RunningMember, all: readonly BridgeMember[]): string[] {
   const { address, bridges } = member
   const routes = all.flatMap(other => {

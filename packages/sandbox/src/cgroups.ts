@@ -17,11 +17,11 @@ import type { ServiceCommand } from './service-command.js'
 
 /** The cgroup of one command. */
 interface Placement {
-  /** All commands in one container have the same request. */
+  /** The cgroup's position and limits. All commands in one container share the same request object. */
   readonly request: CgroupRequest
   readonly folder: string
   readonly sinceMs: number
-  /** The counts before the command began. */
+  /** The cgroup's out-of-memory counters from before the command started. */
   readonly earlier: ReturnType<typeof countMemoryEvents>
 }
 
@@ -33,9 +33,9 @@ interface PlacedCommand extends Pick<ServiceCommand, 'reach'> {
 }
 
 const controllers: readonly Controller[] = ['pids', 'memory', 'cpu']
-/** Each further round catches the children that were forked during the last one. */
+/** The most rounds of moving processes into a cgroup. Each round moves the children that were forked during the previous round. */
 const moveRoundsMax = 8
-/** Callers may be waiting for the checks of a container of this age. */
+/** A container younger than this counts as starting, so callers may be waiting for its readiness checks. */
 const startingMs = 60_000
 
 /** The cgroups of one peer's commands. */
@@ -48,15 +48,14 @@ export class Cgroups {
   #mount = ''
   #base = ''
 
-  /** Prepares the peer's cgroup. Never throws: see `failures`. */
+  /** Prepares the peer's cgroup. Never throws, but records errors in `failures`. */
   constructor(limits: ProgramLimits) {
     this.#limits = limits
     this.#attempt(controllers, () => this.#prepare())
   }
 
   /**
-   * Creates the cgroup of a command that is about to start. Never throws: see `failures`.
-   *
+   * Creates the cgroup of a command that is about to start. Never throws, but records errors in `failures`.
    * @returns the cgroup, if the command must enter it by itself. Otherwise call `moveInto` after the start
    */
   add(id: string, { group, reach, isCheck, insideId = '' }: PlacedCommand): ServiceCommand['cgroup'] {
@@ -70,7 +69,8 @@ export class Cgroups {
       ofContainer: reach?.container?.limits ?? {}
     }
     const sinceMs = performance.now()
-    // The processes of a check end with it. They pile up only in a container, as zombies, and that takes time.
+    // Skip the slow cgroup move for a check without limits, unless its container is past its start. A check's processes exit with it. They
+    // can pile up only in a container, as zombies, and only over a long time.
     if (isCheck && !hasLimits(request) && sinceMs - (outer?.sinceMs ?? sinceMs) < startingMs) return undefined
     return this.#attempt(controllers, () => {
       const folder = this.#apply(request, this.#countCommands(request) + 1)
@@ -80,7 +80,10 @@ export class Cgroups {
     })
   }
 
-  /** Moves the processes of a command into its cgroup. With limits, they are there when this call returns. Never rejects: see `failures`. */
+  /**
+   * Moves the processes of a command into its cgroup. If the command has limits, the move is synchronous. Never rejects, but records errors
+   * in `failures`.
+   */
   async moveInto(id: string, pid: number, members: () => readonly number[]): Promise<void> {
     const { request, folder = '' } = this.#placed.get(id) ?? {}
     if (request === undefined) return
@@ -95,7 +98,7 @@ export class Cgroups {
         left = members().filter(each => !moved.has(each))
       }
     } catch (thrown) {
-      // Without limits, the status has no limit to report, and the next start tries again.
+      // Record the failure only if the command has limits. Otherwise the status has no limit to report, and the next start retries the move.
       if (hasLimits(request)) this.#fail(controllers, thrown)
     }
   }
@@ -111,7 +114,7 @@ export class Cgroups {
     return isOwn ? Math.round(memoryBytes / 2 ** 20) : this.#limits.memoryMiB
   }
 
-  /** Forgets a command that has ended, and removes the cgroups that no command uses. */
+  /** Deletes the entry of a command that has exited, and removes the cgroups that no command uses. */
   remove(id: string): void {
     const placed = this.#placed.get(id)
     this.#placed.delete(id)
@@ -155,9 +158,9 @@ export class Cgroups {
         if (controller === undefined) continue
         this.#attempt([controller], () => {
           if (!existsSync(path)) for (const parent of parents) enable(controller, parent)
-          // A kernel may not account for swap.
+          // This file is missing if the kernel has no swap accounting.
           if (file === 'memory.swap.max' && !existsSync(path)) return
-          // Each write to `cpu.max` would refill the quota.
+          // Write only a changed value, because each write to `cpu.max` resets the CPU quota of the current period.
           if (maybeLoad(path).trim() !== text) writeFileSync(path, text)
         })
       }
@@ -174,7 +177,7 @@ export class Cgroups {
       const folder = join(parent, entry.name)
       this.#removeUnused(folder)
       const isUsed = [...this.#placed.values()].some(each => each.folder.startsWith(folder))
-      // A cgroup whose last process is still ending stays until the next call.
+      // A cgroup whose last process is still exiting cannot be removed yet, so a later call removes it.
       if (!isUsed && maybeLoad(join(folder, 'cgroup.events')).includes('populated 0')) rmdirSync(folder)
     }
   }
@@ -195,7 +198,7 @@ export class Cgroups {
   }
 }
 
-/** The peer's launcher is no obstacle either, and neither is a process that has just ended. */
+/** Whether a process is the peer, the peer's launcher, or one of their descendants. A process that has just exited also counts. */
 function isOfPeer(pid: number): boolean {
   const parent = findProcess(pid)?.parent
   const isLauncher = pid === process.ppid && String(pid) === process.env['INSTAR_LAUNCHER']
@@ -225,7 +228,7 @@ function ignoreEnded(thrown: unknown): void {
   if (errorCodeOf(thrown) !== 'ESRCH') throw thrown
 }
 
-/** Counts the killed processes of a command's cgroup, and how often its group has exceeded the operator's limit. */
+/** Counts the OOM kills in a command's cgroup, and how often the parent cgroup has exceeded the operator's memory limit. */
 function countMemoryEvents(folder: string) {
   const count = (file: string, line: RegExp): number => Number(line.exec(maybeLoad(join(folder, file)))?.[1] ?? 0)
   return {
@@ -234,7 +237,7 @@ function countMemoryEvents(folder: string) {
   }
 }
 
-/** A cgroup has only the files of its enabled controllers. */
+/** Returns an empty string for a missing file, because a cgroup has only the files of its enabled controllers. */
 function maybeLoad(file: string): string {
   return existsSync(file) ? readFileSync(file, 'utf8') : ''
 }

@@ -1,7 +1,7 @@
 import { existsSync } from 'node:fs'
 import { delimiter, isAbsolute, join } from 'node:path'
 
-/** Returns the peer's `PATH` behind the usual folders, for tools that every Linux has. */
+/** Returns a `PATH` for finding standard Linux tools: the usual system folders, followed by the peer's own `PATH`. */
 export function systemPath(): string {
   return `/usr/bin:/bin:/usr/sbin:/sbin:${process.env['PATH'] ?? ''}`
 }

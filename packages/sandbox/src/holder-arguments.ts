@@ -1,45 +1,46 @@
-// Builds the commands that create and enter the namespaces of a program. The file namespaces.ts describes their holder.
+// Builds the commands that create and enter the Linux namespaces of a program. The file namespaces.ts describes the holder, the process
+// that keeps these namespaces alive.
 
 import { join } from 'node:path'
 import type { DirectPort } from './pasta-arguments.js'
 
-/** The files of an image, and the place for all changes to them. */
+/** The layers of an overlay root file system: the files of an image, and the folder that receives all changes. */
 export interface RootLayers {
   /** The image's files, which stay unchanged. */
   readonly image: string
-  /** For a container: a layer over the image, with copies of the files that do not belong to root. */
+  /** For a container: an extra layer above the image, with copies of the files whose owner is not root. */
   readonly owned?: string | undefined
-  /** A folder that no service can reach. The changes lie in its subfolder `data`. */
+  /** The folder of the writable layer, which no service can access. The changes are stored in its subfolder `data`. */
   readonly directory: string
-  /** Set if `image` is data of the service, which could replace it by a link. */
+  /** Set if `image` is a folder of the service's data. The service could replace such a folder with a symbolic link. */
   readonly isOfData?: boolean
 }
 
 /** Describes the namespaces of one program. */
 export interface NamespacesInit {
-  /** The words that start bubblewrap. */
+  /** The command line that starts bubblewrap. */
   readonly bubblewrap: readonly string[]
-  /** For containers: the words that enter their user namespace. */
+  /** For containers: the command prefix that enters their user namespace. */
   readonly users?: readonly string[] | undefined
-  /** An existing folder without links, which no command needs. In the namespaces, a folder in memory covers it. */
+  /** An existing folder that no command needs, and whose path has no symbolic links. Inside the namespaces, a tmpfs is mounted over it. */
   readonly folder: string
-  /** The roots by their names. No other namespaces may have one of these directories. */
+  /** The overlay root file systems, by name. No other set of namespaces may use one of their directories at the same time. */
   readonly roots: ReadonlyMap<string, RootLayers>
-  /** Whether the changes to the roots need not survive a power cut. */
+  /** Whether the overlays are mounted as `volatile`, so that their changes need not survive a power cut. */
   readonly isVolatile?: boolean
-  /** With this list, the network has a way out, and these ports lead in. */
+  /** The ports that are forwarded into the network namespace. If this list is set, the namespace also gets outbound network access. */
   readonly ports?: readonly DirectPort[] | undefined
 }
 
 /**
- * Builds the start of a holder. Bubblewrap expects each path of `mounted`, opened without links, from descriptor 4 on.
- *
- * @param holder the command that gets the folder of the roots, the options of their overlays, and their names
+ * Builds the command line of the process that holds a program's namespaces. The caller must open each path of `mounted` without following
+ * links, and pass them as file descriptors from 4 on.
+ * @param holder the holder's command. Its arguments are the folder of the roots, the options of their overlays, and their names
  */
 export function toHolderLaunch(init: NamespacesInit, holder: readonly string[], isRoot: boolean) {
   const { bubblewrap, users, folder, roots, isVolatile } = init
   const words = [...(users ?? []), ...bubblewrap]
-  // Root needs no user namespace, and its programs may use the files of other users.
+  // Root needs no user namespace. Without one, root's programs can still use the files of other users.
   const user = isRoot || users ? [] : ['--unshare-user', '--uid', '0', '--gid', '0']
   const [top, mounted] = [join(folder, 'roots'), new Array<string>()]
   const mounts = [...roots].flatMap(([name, { image, owned, directory, isOfData }]) => [
@@ -55,7 +56,10 @@ export function toHolderLaunch(init: NamespacesInit, holder: readonly string[], 
   return { argv, mounted }
 }
 
-/** Returns the options of `nsenter` for the mounts of one holder, and the network of another. Without that, the machine's network stays. */
+/**
+ * Returns the `nsenter` options that enter the mount namespace of `pid` and the network namespace of `networkPid`. Without `networkPid`,
+ * the command keeps the machine's network.
+ */
 export function toEnterOptions(
   { users }: NamespacesInit,
   pid: number,

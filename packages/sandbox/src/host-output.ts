@@ -48,7 +48,7 @@ export class HostOutput {
     this.#log.warn(hint)
   }
 
-  /** Neither logs nor keeps any further output. */
+  /** Discards all further output, so that it is neither logged nor retained. */
   mute(): void {
     this.#isMuted = true
   }

@@ -7,7 +7,10 @@ export interface User {
   readonly gid: number
 }
 
-/** The machine's ids for one kind of id in a container: `own` stands for 0, and `first` for 1. */
+/**
+ * Maps a container's user ids or group ids to the machine's ids. Id 0 maps to `own`, and the ids from 1 on map to the range that starts at
+ * `first`.
+ */
 export interface IdMap {
   readonly own: number
   readonly first: number
@@ -16,10 +19,10 @@ export interface IdMap {
 /** The texts of /etc/subuid and /etc/subgid. */
 export type IdTexts = readonly [users: string, groups: string]
 
-/** The highest id in a container. */
+/** The highest user id or group id in a container. */
 export const idMax = 65_535
 
-/** Returns the maps for users and groups. Undefined if the user has too few subordinate ids. */
+/** Returns the uid map and the gid map for a user's containers. Undefined if the user has too few subordinate ids. */
 export function toIdMaps({ username, uid, gid }: User, texts: IdTexts): readonly [IdMap, IdMap] | undefined {
   const [users, groups] = texts.map(text =>
     rangesIn(text).find(({ owner, count }) => [username, `${uid}`].includes(owner) && count >= idMax)

@@ -48,9 +48,9 @@ export interface Command extends Omit<ServiceCommand, 'stdio' | 'cgroup'> {
   /** The version and the source appear in the log with each line of output. The output of a `check` is not logged. The caller of an `exec` uses its streams. */
   readonly version: number
   readonly source: 'program' | 'migration' | 'rehearsal' | 'check' | 'exec'
-  /** The name of a process of a program with several. Each line of output begins with it. */
+  /** The name of the process, if the program has several. Each line of output begins with this name. */
   readonly process?: string | undefined
-  /** Commands with the same word here share the operator's limits. Default: the command has the limits for itself. */
+  /** Commands with the same group name share the operator's limits. By default, each command has its own limits. */
   readonly group?: string | undefined
   /** Removes secrets from the output. */
   readonly redact?: (text: string) => string
@@ -58,7 +58,7 @@ export interface Command extends Omit<ServiceCommand, 'stdio' | 'cgroup'> {
   readonly afterwards?: (() => Promise<void>) | undefined
 }
 
-/** A sandbox whose command has not begun. */
+/** A sandbox that has been set up, but whose command has not started yet. */
 interface Prepared extends ReturnType<typeof prepareService> {
   readonly id: string
   readonly description: string
@@ -116,8 +116,9 @@ export class Launcher {
   }
 
   /**
-   * Sets up the sandbox of a command without namespaces, so that a later `start` of the same command takes less time. No code of the authors
-   * runs until then. Call `discardPrepared` in the end. Never rejects, because `start` works without it.
+   * Sets up the sandbox of a command in advance, so that a later `start` of the same command takes less time. The command must not use
+   * shared namespaces. No code of the authors runs before `start`. Call `discardPrepared` afterwards. Never rejects, because `start` also
+   * works without a prepared sandbox.
    */
   async prepare(command: Command): Promise<void> {
     const { sandbox } = this
@@ -178,13 +179,13 @@ export class Launcher {
     this.#record.clear()
   }
 
-  /** Kills all commands that still run, and waits until they are gone. */
+  /** Kills all commands that still run, and waits until they have exited. */
   async killAll(): Promise<void> {
     await Promise.all([...this.#running.values()].map(each => each.command.kill()))
     await this.discardPrepared()
   }
 
-  /** Says which restrictions the kernel enforces. */
+  /** Reports which restrictions the kernel enforces. */
   status(): ProgramLimitsStatus {
     const { cgroups, noNewPrivileges } = this.#machine
     const enforcement = (reason: string | undefined) => ({ enforced: reason === undefined, ...defined({ reason }) })
@@ -199,7 +200,7 @@ export class Launcher {
     }
   }
 
-  /** Says why the kernel does not enforce the limits of a controller. Undefined if it does. */
+  /** Returns the reason why the kernel does not enforce the limits of a cgroup controller. Undefined if it enforces them. */
   whyUnenforced(controller: Controller): string | undefined {
     return this.#machine.cgroups.failures.get(controller)
   }
@@ -209,7 +210,7 @@ export class Launcher {
     return (this.#found ??= { ...findPrivileges(this.sandbox !== undefined), cgroups: new Cgroups(this.#limits) })
   }
 
-  /** Gives a command namespaces that end with it. */
+  /** Starts a command in new namespaces, which are closed when the command exits. */
   async #startInNamespaces(command: Command): Promise<RunningCommand> {
     let namespaces: Namespaces | undefined
     const afterwards = async (): Promise<void> => {
@@ -235,7 +236,7 @@ export class Launcher {
     )
     if (prepared === undefined) return undefined
     this.#prepared.delete(prepared)
-    // The command begins within its limits, and with its record.
+    // Add the cgroup and the on-disk record first, so that the command is limited and recorded from its start.
     this.#addCgroup(prepared.id, command)
     const running = this.#follow(prepared.id, prepared.process, command)
     try {
@@ -269,13 +270,13 @@ export class Launcher {
       defined({ level: source === 'check' ? 'silent' : undefined, msgPrefix: process && `${process}: ` })
     )
     const streams = { stdin: started.child.stdin, stdout: started.child.stdout, stderr: started.child.stderr }
-    // No other part may read or close these streams.
+    // Detach the streams from the child, so that only the caller of the `exec` can read or close them.
     if (source === 'exec') Object.assign(started.child, { stdout: null, stderr: null })
     const output = new HostOutput(started, log, () => performance.now(), redact ?? (text => text), linesPerSecondMax)
     const onGone = ({ signal }: ProcessExit): string | undefined => {
       const limitMiB = this.#tolerate('read the cgroup', () => cgroups.findExceededMemoryMiB(id))
       this.#cleanUp(id)
-      // A container can survive the kill of one process, and end for another reason later.
+      // Blame the memory limit only after SIGKILL. A container can survive the OOM kill of one process, and exit later for another reason.
       return limitMiB !== undefined && signal === 'SIGKILL'
         ? `it ran out of memory (the limit is ${limitMiB} MiB)`
         : undefined

@@ -22,13 +22,13 @@ export type ProgramLimits = Readonly<z.infer<typeof limitsSchema>>
 /** The limits of one container, including its checks and the operator's commands in it. */
 type ContainerLimits = NonNullable<Container['limits']>
 
-/** The part of cgroups that enforces one limit. */
+/** A cgroup controller. Each controller enforces one kind of limit. */
 export type Controller = 'memory' | 'cpu' | 'pids'
 
-/** The text of each file that sets a limit in a cgroup. The name of a file begins with its controller. */
+/** The contents of a cgroup's limit files, by file name. Each name begins with the name of its controller, as in `memory.max`. */
 type CgroupFiles = Readonly<Record<string, string>>
 
-/** Describes the commands in one cgroup. */
+/** Describes the cgroup that a command needs: its position in the tree, and its limits. */
 export interface CgroupRequest {
   readonly isRehearsal: boolean
   readonly group: string
@@ -37,7 +37,7 @@ export interface CgroupRequest {
   readonly ofContainer: ContainerLimits
 }
 
-/** The numbers of tasks, which are processes and threads. */
+/** The task limit and the peer's current task count. A task is a process or a thread. */
 interface Tasks {
   /** The unit's TasksMax, or Infinity. */
   readonly max: number
@@ -45,11 +45,14 @@ interface Tasks {
 }
 
 const cpuPeriodMicroseconds = 100_000
-/** The peer keeps room for this many further tasks, but commands get at least half of the unit's. */
+/** How many additional tasks are reserved for the peer. Commands still get at least half of the systemd unit's `TasksMax`. */
 const spareTasks = 256
-/** Bubblewrap, nsenter and crun stand before each command of a container. They must not use up its `pids_limit`. */
+/**
+ * Each command in a container runs under three wrapper processes: bubblewrap, nsenter and crun. These must not count against the
+ * container's `pids_limit`.
+ */
 const wrappersPerCommand = 3
-/** Linux refuses a higher limit. */
+/** The highest `pids.max` that Linux accepts. */
 const tasksMax = 2 ** 22
 
 /** Whether the operator or the authors have set a limit. */
@@ -57,14 +60,17 @@ export function hasLimits({ ofProgram, ofContainer }: CgroupRequest): boolean {
   return [ofProgram, ofContainer].some(limits => Object.values(limits).some(each => each !== undefined))
 }
 
-/** Lists the cgroups from the unit's down to that of a command. @param commandCount how many commands run in the last one */
+/**
+ * Lists the nested cgroups from the systemd unit's cgroup down to the command's, each with its limit files.
+ * @param commandCount how many commands run in the innermost cgroup
+ */
 export function planCgroups(
   request: CgroupRequest,
   tasks: Tasks,
   commandCount: number
 ): Array<{ readonly name: string; readonly files: CgroupFiles }> {
   const { isRehearsal, group, leaf, ofProgram, ofContainer } = request
-  // A release that leaks processes must leave the peer enough to roll it back (R27).
+  // Reserve tasks for the peer, so that it can still roll back a release that leaks processes (R27).
   const share = Math.max(tasks.max / 2, tasks.max - tasks.ofPeer - spareTasks)
   const own = [
     { name: group, files: toProgramFiles(ofProgram) },

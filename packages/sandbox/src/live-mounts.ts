@@ -1,10 +1,10 @@
 // A rehearsal reads folders that live processes use: kept volumes, the operator's mounts and granted paths. A read-only mount does not
 // protect those processes, because it still lets a command connect to a Unix socket and write to a named pipe (R23).
 //
-// Linux finds the other end of both by the inode, and an overlay has inodes of its own. So a rehearsal sees each live folder through a
-// read-only overlay. That needs no scan, and also covers the sockets and pipes that appear later.
+// Linux finds the other end of a socket or pipe by its inode, and an overlay has inodes of its own. So a rehearsal sees each live folder
+// through a read-only overlay. That needs no scan, and also covers the sockets and pipes that appear later.
 //
-// An overlay cannot show a folder that has a mount below it. Such a folder is rebuilt in memory, from one mount for each entry.
+// An overlay cannot show a folder that has a mount below it. Such a folder is rebuilt on a tmpfs, with one mount for each entry.
 
 import { join } from 'node:path'
 import { isInside } from '@instar/disk'
@@ -15,20 +15,19 @@ interface Place {
   readonly to: string
 }
 
-/** A part of a live mount, and the way in which a rehearsal gets it. For a `link`, `from` is its target. */
+/** One part of a folder that live processes use, and how it is mounted for a rehearsal. For a `link`, `from` is the link's target. */
 export interface LivePart extends Place {
   readonly kind: 'overlay' | 'bind' | 'cover' | 'link' | 'rebuilt'
 }
 
 /** These file systems cannot have sockets or pipes, and most of them allow no overlay. */
 const plainTypes = /^(vfat|msdos|exfat|proc|sysfs|cgroup2?|autofs|devpts|mqueue)$/
-/** Each part delays the start of each command by a few milliseconds. */
+/** The most parts into which one mount is split. Each part delays the start of every command by a few milliseconds. */
 const partsMax = 500
 const refusal = 'the peer cannot isolate the folder'
 
 /**
- * Splits a live mount into its parts, outer folders first.
- *
+ * Splits the mount of a folder that live processes use into separately mounted parts. Parent folders come first.
  * @param taken the paths in the sandbox that other mounts cover
  * @throws if the mount has too many parts
  */
@@ -54,8 +53,9 @@ export function toLiveParts(mount: Place, taken: ReadonlySet<string>, machine: M
   return split(mount)
 }
 
-// The working directory pins each folder, so the live service cannot replace it by a link after the check. A folder that has vanished, or
-// that the peer may not enter, stays empty. An overlay without writes needs a second layer.
+// The script changes into each folder and mounts its working directory, so the live service cannot swap in a symbolic link after the check.
+// A folder that has vanished, or that the peer may not enter, stays empty. A read-only overlay needs two lower layers, so the script adds
+// an empty one.
 const overlayScript = `
 i=0
 while [ "$1" != -- ]; do
@@ -67,12 +67,12 @@ while [ "$1" != -- ]; do
 done
 shift; exec "$@"`
 
-/** Returns the words before a command that mount an overlay of each folder at `<stage>/<index>`. Only that command sees the mounts. */
+/** Returns a command prefix that mounts an overlay of each folder at `<stage>/<index>`. Only the prefixed command sees these mounts. */
 export function toOverlayPrefix(stage: string, folders: readonly string[]): string[] {
   return folders.length === 0 ? [] : ['unshare', '--mount', '/bin/sh', '-c', overlayScript, stage, ...folders, '--']
 }
 
-/** Returns the clause of an error that names a folder which cannot be isolated, if the error has one. */
+/** Extracts the clause about a folder that cannot be isolated from an error message. Undefined if the message has no such clause. */
 export function findIsolationFailure(error: string): string | undefined {
   return new RegExp(`${refusal} .*\\w`).exec(error)?.[0]
 }

@@ -1,4 +1,5 @@
-// Reads the facts of this machine on which a sandbox depends. The builders of arguments get them as a parameter.
+// Inspects the paths, mounts and tools of this machine on which a sandbox depends. The pure functions that build sandbox arguments receive
+// these queries as a parameter.
 
 import {
   closeSync,
@@ -41,7 +42,7 @@ export const thisMachine = {
   systemPaths
 }
 
-/** The facts of a machine. */
+/** Read-only queries about a machine's paths, mounts and tools. */
 export type Machine = Readonly<typeof thisMachine>
 
 const systemFolders = ['/usr', '/bin', '/sbin', '/lib', '/lib32', '/lib64', '/etc', '/sys']
@@ -51,12 +52,15 @@ const furtherSystemFolders = ['/nix/store', '/gnu/store', '/var/lib/ca-certifica
 /** Lists the system folders and the files of Node. Some of them may not exist. */
 function systemPaths(): string[] {
   const prefix = dirname(dirname(process.execPath))
-  // A complete installation of Node has npm and shared libraries beside the program.
+  // A complete installation of Node has npm and shared libraries next to the `node` executable.
   const node = existsSync(join(prefix, 'include/node')) ? [join(prefix, 'bin'), join(prefix, 'lib')] : []
   return [...systemFolders, ...furtherSystemFolders, ...node, process.execPath]
 }
 
-/** Lists the target of `/etc/resolv.conf`, if that is a link. A resolver replaces its file below /run, so its folder is needed. */
+/**
+ * Lists the target of `/etc/resolv.conf`, if that is a symbolic link. For a target below /run, it lists the folder instead, because the DNS
+ * resolver replaces that file.
+ */
 function resolverPaths(): string[] {
   const file = '/etc/resolv.conf'
   if (!existsSync(file) || !lstatSync(file).isSymbolicLink()) return []
@@ -64,7 +68,7 @@ function resolverPaths(): string[] {
   return [target, realpathSync(file)].map(path => (/^(\/var)?\/run\/.+\//.test(path) ? dirname(path) : path))
 }
 
-/** Lists the Unix sockets of the machine's network, and the sockets and named pipes in the system folders where servers keep files. */
+/** Lists the bound Unix sockets of the machine's network namespace, and the sockets and named pipes below /etc and /usr/local. */
 function socketPaths(): string[] {
   const search = (folder: string, depth: number): string[] =>
     listEntries(folder).flatMap(entry => {
@@ -84,19 +88,19 @@ function listEntries(folder: string): Dirent[] {
   try {
     return readdirSync(folder, { withFileTypes: true })
   } catch {
-    // The service cannot list a folder that the peer cannot list.
+    // Treat the folder as empty. If the peer cannot list it, the service cannot list it either.
     return []
   }
 }
 
-/** Follows no link. Sockets, named pipes and devices are `special`. */
+/** Returns the file type of a path, without following a symbolic link. Sockets, named pipes and devices are `special`. */
 function kindOf(path: string): 'folder' | 'file' | 'link' | 'special' | undefined {
   const found = unlessUnreachable(() => lstatSync(path))
   if (found?.isSymbolicLink() === true) return 'link'
   return found && (found.isDirectory() ? 'folder' : found.isFile() ? 'file' : 'special')
 }
 
-/** Finds the entries of a folder that not all users may read. Keys and passphrase files are always among them. */
+/** Finds the entries of a folder that are not world-readable. Keys and passphrase files are always among them. */
 function privatePaths(folder: string, depth = 3): string[] {
   try {
     return readdirSync(folder, { withFileTypes: true }).flatMap(entry => {
@@ -106,12 +110,12 @@ function privatePaths(folder: string, depth = 3): string[] {
       return depth > 1 && entry.isDirectory() ? privatePaths(path, depth - 1) : []
     })
   } catch {
-    // The service cannot list a folder that the peer cannot list.
+    // Skip the folder. If the peer cannot list it, the service cannot list it either.
     return []
   }
 }
 
-/** Lists the real path of a file or folder, and each further path that a bind mount gives it. */
+/** Lists the real path of a file or folder, and every other path at which a bind mount exposes it. */
 export function allPathsOf(path: string): string[] {
   const real = realPathOf(resolve(path))
   const mounts = listMounts()
@@ -128,15 +132,15 @@ function homesOfUser(): string[] {
   } catch {
     // In a container, the user may have no entry in /etc/passwd.
   }
-  // Some system users have a folder of programs as their home.
+  // Exclude `/` and folders such as /usr/sbin, which some system users have as their home.
   return homes.filter(path => isAbsolute(path) && !/^(\/usr)?\/(s?bin)?$/.test(path))
 }
 
-/** Returns no words if bubblewrap is not installed. */
+/** Returns the command line that starts bubblewrap, or an empty list if bubblewrap is not installed. */
 function findBubblewrap(): string[] {
   const [bwrap, setpriv] = [findExecutable('bwrap'), findExecutable('setpriv')]
   if (bwrap === undefined) return []
-  // Bubblewrap refuses to run with a capability. The systemd unit gives one to a peer that has a port below 1024.
+  // Drop inherited capabilities, because bubblewrap refuses to run with any. The systemd unit grants one if the peer listens on a port below 1024.
   const hasCapability = /^CapAmb:\s+0*[1-9a-f]/m.test(readProc('self/status'))
   return hasCapability && setpriv !== undefined ? [setpriv, '--inh-caps=-all', '--', bwrap] : [bwrap]
 }
@@ -149,7 +153,7 @@ function unlessUnreachable<T>(look: () => T): T | undefined {
   try {
     return look()
   } catch (thrown) {
-    // A path that the peer cannot reach needs neither a mount nor a cover.
+    // A path that the peer cannot access needs to be neither mounted nor hidden.
     if (['ENOENT', 'ENOTDIR', 'EACCES', 'ELOOP'].includes(errorCodeOf(thrown))) return undefined
     throw thrown
   }
@@ -158,7 +162,10 @@ function unlessUnreachable<T>(look: () => T): T | undefined {
 /** Linux's `O_PATH`, which opens any kind of file without reading it. */
 const pathOnly = 0o10000000
 
-/** Bubblewrap mounts the open file, so a running service cannot replace the path with a link after this check. */
+/**
+ * Opens a path, and throws if it leads through a symbolic link. Bubblewrap then mounts the open descriptor, so a running service cannot
+ * swap in a link after this check.
+ */
 export function openWithoutLinks(path: string): number {
   const descriptor = openSync(path, pathOnly)
   if (readlinkSync(`/proc/self/fd/${descriptor}`) === path) return descriptor

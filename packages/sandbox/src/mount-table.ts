@@ -1,4 +1,4 @@
-// Reads the mounts of processes. All users may read them, also those of root's containers, whose open files stay hidden.
+// Reads the mount tables of processes. Any user can read them, even for root's containers, whose open files are hidden.
 
 import { existsSync, readdirSync } from 'node:fs'
 import { join, relative, resolve } from 'node:path'
@@ -8,25 +8,27 @@ import { descendantsOf, readProc } from './process-table.js'
 /** One line of `/proc/<pid>/mountinfo`. */
 interface Mount {
   readonly disk: string
-  /** The path on that disk which appears at `at`. */
+  /** The path within the file system that is mounted at `at`. */
   readonly root: string
   readonly at: string
   /** The name of the file system, such as `ext4`. */
   readonly type: string
   readonly isWritable: boolean
-  /** Says what is mounted over what. It stays the same when a new namespace or a recursive bind mount copies the mount. */
+  /**
+   * Identifies the mount by its source and by the folder that it covers. The value stays the same when a new namespace or a recursive bind
+   * mount copies the mount.
+   */
   readonly identity: string
 }
 
-/** Lists the mounts of this process. The last one that contains a path has its files. */
+/** Lists the mounts of this process, shortest mount point first. So the last mount that contains a path is the one that provides its files. */
 export function listMounts(): Array<Record<'disk' | 'root' | 'at' | 'type', string>> {
   return toMounts(readProc('self/mountinfo', 'utf8')).sort((a, b) => a.at.length - b.at.length)
 }
 
 /**
- * Says which container has mounted a folder, and what to do (R27). The sandboxes of this process do not count.
- *
- * @param which with `writers`, read-only mounts do not count either
+ * Returns a message with advice if a container has mounted this folder (R27). The sandboxes of this process are ignored.
+ * @param which with `writers`, read-only mounts are ignored too
  */
 export function findContainerUse(folder: string, which: 'all' | 'writers'): string | undefined {
   if (!existsSync('/proc/self/mountinfo')) return undefined
@@ -43,7 +45,7 @@ export function findContainerUse(folder: string, which: 'all' | 'writers'): stri
   return undefined
 }
 
-/** Lists the mounts in the table `other` that reach a folder, and that the table `own` lacks. Both are texts of `mountinfo`. */
+/** Lists the mounts in the table `other` that expose a folder, and that the table `own` lacks. Both tables are contents of `mountinfo` files. */
 export function listMountsOfFolder(folder: string, own: string, other: string): Mount[] {
   const known = toMounts(own)
   const holder = known.toSorted((a, b) => a.at.length - b.at.length).findLast(each => isInside(each.at, folder))
@@ -53,7 +55,8 @@ export function listMountsOfFolder(folder: string, own: string, other: string): 
     if (disk !== holder.disk || root.endsWith('//deleted') || known.some(each => each.identity === identity))
       return false
     if (isInside(onDisk, root)) return true
-    // Monitors mount the whole machine, and systemd mounts folders such as /home over themselves. Neither uses the data below.
+    // Ignore two harmless cases: monitoring tools mount the machine's whole root, and systemd mounts folders such as /home over themselves.
+    // Neither uses the folder's data.
     const source = join(holder.at, relative(holder.root, root))
     return isWritable && isInside(holder.root, root) && isInside(root, onDisk) && source !== '/' && source !== at
   })
@@ -63,7 +66,7 @@ function loadTable(pid: number): string {
   try {
     return readProc(`${pid}/mountinfo`, 'utf8')
   } catch (error) {
-    // A process that is ending has no mounts.
+    // A process that is exiting has no mounts.
     if ((error as NodeJS.ErrnoException).code === 'EINVAL') return ''
     throw error
   }

@@ -2,13 +2,14 @@
 // for that, and each command enters them with `nsenter` before its sandbox is made:
 //
 //   peer ─┬─ bubblewrap ── holder
-//         ├─ pasta (the way out, if there is one)
+//         ├─ pasta (for outbound traffic, if that is allowed)
 //         └─ nsenter, which becomes the bubblewrap of a command ── …
 //
-// A socket stays in the network in which it was made. So the holder only makes sockets and hands them to the peer, which carries the data.
-// Each root is an overlay. The holder mounts it once, because two mounts that write to one folder would damage it.
+// A socket stays in the network namespace in which it was created. So the holder only creates sockets and passes them to the peer, which
+// forwards the data. Each root is an overlay. The holder mounts it once, because two mounts that write to one folder would damage it.
 //
-// Each container has a further holder for its own network. The first holder then has the bridges between those networks, and no way out.
+// Each container has an additional holder for its own network namespace. The first holder then has the bridges between those networks, and
+// no outbound access.
 
 import { execFile, execFileSync, spawn, type ChildProcess } from 'node:child_process'
 import type { Socket as UdpSocket } from 'node:dgram'
@@ -62,7 +63,7 @@ process.on('message', ({ id, kind, ...place }) => {
 })
 process.send({ id: 0, pid: process.pid })`
 
-/** The network and the roots that the commands of one program share. */
+/** The Linux namespaces that the commands of one program share, with their network and their root file systems. */
 export class Namespaces {
   readonly #init: NamespacesInit
   readonly #holder: ChildProcess
@@ -85,7 +86,7 @@ export class Namespaces {
       else if (made instanceof Socket) made.destroy()
       else (made as Server | UdpSocket | undefined)?.close()
     })
-    // Without the holder, no caller reaches the program. Its end makes the peer start it again.
+    // Without the holder, no caller can reach the program. Closing the namespaces kills the program, so that the peer restarts it.
     this.#holder.once('disconnect', () => void this.close())
   }
 
@@ -94,10 +95,10 @@ export class Namespaces {
     if (findExecutable('nsenter', systemPath()) === undefined)
       throw new Error('`nsenter` is not installed: install the package util-linux')
     for (const { directory, owned } of init.roots.values()) {
-      // This folder gives its mode to the top of the root, which all users of a container must be able to enter.
+      // The root directory inherits the mode of this folder, and all users of a container must be able to enter it.
       if (owned !== undefined && statSync(join(directory, 'data')).mode % 8 === 0)
         chmodSync(join(directory, 'data'), 0o755)
-      // Linux refuses the work folder of an earlier volatile mount.
+      // Linux refuses to reuse the work folder of an earlier volatile overlay mount.
       if (init.isVolatile) await removeDirectory(join(directory, 'work'))
       mkdirSync(join(directory, 'work'), { recursive: true, mode: 0o700 })
     }
@@ -111,7 +112,10 @@ export class Namespaces {
     }
   }
 
-  /** The words before a command that make it enter. For an ordinary user, the command then has the id and the capabilities of root. */
+  /**
+   * Returns the `nsenter` prefix that runs a command in these namespaces. If the peer is an ordinary user, the command then has root's id
+   * and capabilities there.
+   */
   prefix(network: Namespaces | 'machine' = this): string[] {
     if (this.#closing !== undefined) throw new Error('its network is closed')
     const networkPid = network === 'machine' ? undefined : network.#pid
@@ -119,7 +123,10 @@ export class Namespaces {
     return [nsenter, ...toEnterOptions(this.#init, this.#pid, networkPid, process.getuid?.() === 0)]
   }
 
-  /** Connects other networks by bridges in this one, which has `address` on each. They all end together. */
+  /**
+   * Connects other network namespaces through bridges in this one, which has `address` on each bridge. If one of the namespaces closes, all
+   * of them close.
+   */
   async bridge(address: string, others: ReadonlyMap<BridgeMember, Namespaces>): Promise<void> {
     this.#attached.push(...others.values())
     for (const other of others.values()) void other.#exited.then(() => this.close())
@@ -135,37 +142,37 @@ export class Namespaces {
 
   async #configure(lines: readonly string[]): Promise<void> {
     const running = promisify(execFile)('env', [...this.prefix(), 'ip', '-batch', '-'], { env: { PATH: systemPath() } })
-    // The exit code reports a failure.
+    // Ignore errors of stdin, because the exit code reports any failure.
     running.child.stdin?.on('error', () => undefined).end(`${lines.join('\n')}\n`)
     await running
   }
 
-  /** Returns the path of a network file for a command that has entered. */
+  /** Returns the path of a network file, such as `hosts`, as seen inside the namespaces. */
   pathOfFile(name: NetworkFile): string {
     return join(this.#init.folder, name)
   }
 
-  /** Returns the path of a root for a command that has entered. */
+  /** Returns the path of a root file system, as seen inside the namespaces. */
   pathOfRoot(name: string): string {
     return join(this.#init.folder, 'roots', name, 'root')
   }
 
-  /** Returns a folder in which a command that has entered can create mount points. */
+  /** Returns a folder in which a command inside the namespaces can create mount points. */
   pathOfStage(): string {
     return join(this.#init.folder, 'stage')
   }
 
-  /** Returns the peer's way to a path in the namespaces. */
+  /** Converts a path inside the namespaces to the path under /proc through which the peer can access it. */
   fromOutside(path: string): string {
     return `/proc/${this.#pid}/root${path}`
   }
 
-  /** Changes a file in place, so running commands see the new text. */
+  /** Overwrites a network file in place, so that running commands see the new content. */
   write(name: NetworkFile, text: string): void {
     if (this.#closing === undefined) writeFileSync(this.fromOutside(this.pathOfFile(name)), text, { mode: 0o644 })
   }
 
-  /** Opens a file in memory that has this text, and no name. The caller closes it. */
+  /** Opens an unnamed in-memory file that contains this text. The caller must close the descriptor. */
   openText(text: string): number {
     const path = this.fromOutside(join(this.#init.folder, 'text'))
     try {
@@ -176,12 +183,12 @@ export class Namespaces {
     }
   }
 
-  /** Opens two real pipes, for which Node has no function. The caller closes the ends for writing. */
+  /** Opens real pipes for stdout and stderr, because Node has no function that creates a pipe. The caller must close the write ends. */
   openPipes(): { readonly writers: readonly number[]; readonly readers: readonly Socket[] } {
     const paths = ['stdout', 'stderr'].map(name => this.fromOutside(join(this.#init.folder, name)))
     const ends: number[] = []
     try {
-      // Each user of a container may open /dev/stdout.
+      // Use mode 666, so that every user of a container can open /dev/stdout.
       execFileSync('mkfifo', ['-m', '666', ...paths], { env: { PATH: systemPath() }, stdio: 'ignore' })
       for (const flags of [constants.O_RDONLY | constants.O_NONBLOCK, constants.O_WRONLY])
         for (const path of paths) ends.push(openSync(path, flags))
@@ -194,25 +201,25 @@ export class Namespaces {
     return { writers: ends.slice(2), readers: ends.slice(0, 2).map(fd => new Socket({ fd, writable: false })) }
   }
 
-  /** Makes a command end with the namespaces. */
+  /** Registers a command, so that it is killed when the namespaces close. */
   add(command: ServiceProcess): void {
     this.#commands.add(command)
     void command.emptied?.then(() => this.#commands.delete(command))
   }
 
-  /** Connects to a TCP port inside. Attach a listener for errors at once. */
+  /** Connects to a TCP port inside the network namespace. The caller must attach an error listener immediately. */
   connect(host: string, port: number): Promise<Socket> {
-    // Many images trust callers from 127.0.0.1. That of PostgreSQL asks them for no password.
+    // Avoid 127.0.0.1 as the source address, because many images trust local callers. The PostgreSQL image requires no password from them.
     const localAddress = this.#pasta && ownAddress
     return this.#ask({ kind: 'connect', host, port, localAddress })
   }
 
-  /** Listens on a TCP port inside. */
+  /** Listens on a TCP port inside the network namespace. */
   listen(host: string, port: number): Promise<Server> {
     return this.#ask({ kind: 'listen', host, port })
   }
 
-  /** Binds a UDP port inside. */
+  /** Binds a UDP port inside the network namespace. */
   bind(host: string, port: number): Promise<UdpSocket> {
     return this.#ask({ kind: 'bind', host, port })
   }
@@ -239,7 +246,8 @@ export class Namespaces {
       this.#holder.once('message', ({ pid = 0 }: Answer) => resolve(pid))
       stderr.once('close', () => reject(failureOf(output)))
     })
-    // Linux closes these folders even to their owner, which would stop tools that measure or copy the peer's directory.
+    // Linux creates these overlay work folders with no permissions, even for their owner. That would break tools that measure or copy the
+    // peer's directory.
     for (const name of isVolatile ? ['', 'incompat', 'incompat/volatile'] : [''])
       for (const { directory } of roots.values()) chmodSync(join(directory, 'work/work', name), 0o700)
     if (ports !== undefined) this.#pasta = await Pasta.start(this.#pid, ports)
@@ -251,7 +259,7 @@ export class Namespaces {
       const settle = ({ error }: Answer, made?: unknown): void => {
         this.#waiting.delete(id)
         if (made !== undefined) resolve(made as T)
-        // Linux drops the socket on its way if the peer has too many open files.
+        // A response with neither a socket nor an error means that Linux dropped the socket, because the peer has too many open files.
         else reject(Object.assign(new Error(error?.message ?? 'too many files are open'), error ?? { code: 'EMFILE' }))
       }
       if (this.#closing !== undefined) return settle({ id, error: closed })

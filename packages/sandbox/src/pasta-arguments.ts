@@ -1,7 +1,7 @@
-// By default, pasta copies the machine's addresses and routes, and fails if there are none. Here it gets fixed ones instead. So it starts on
-// a machine without a network, and its sockets take whichever route exists later.
+// By default, pasta copies the machine's addresses and routes, and fails if there are none. The peer gives it fixed ones instead. So pasta
+// also starts on an offline machine, and its sockets use whichever route exists later.
 
-/** A port of the machine that leads to a port inside. The program sees the address of each caller. */
+/** A port of the machine that pasta forwards to a port in the private network. The program sees the real address of each caller. */
 export interface DirectPort {
   readonly protocol: 'tcp' | 'udp'
   /** An IPv4 address of the machine. */
@@ -20,15 +20,15 @@ const addresses = [
 /** Without these options, pasta would open the machine's loopback to the program. */
 const closed = ['--no-map-gw', '--tcp-ns', 'none', '--udp-ns', 'none']
 
-/** Returns the options of pasta for the network of a process. Only `ports` lead in. */
+/** Returns the options of pasta for the network namespace of a process. Only `ports` are forwarded into it. */
 export function toPastaOptions(pid: number, ports: readonly DirectPort[], isRoot: boolean): string[] {
   const forwards = (['tcp', 'udp'] as const).flatMap(protocol => {
     const own = ports.filter(each => each.protocol === protocol)
     const specs = own.map(({ host, port, inner }) => `${host}/${port}:${inner}`)
     return (own.length === 0 ? ['none'] : specs).flatMap(spec => [`--${protocol}-ports`, spec])
   })
-  // As root, pasta would become the user 65534, which cannot enter the network. It may not even look at the holder, so
-  // it gets the namespace as its input.
+  // Started as root, pasta would switch to user 65534, which cannot enter the network namespace. Pasta may not even inspect the holder
+  // process, so it receives the namespace as its standard input.
   const target = isRoot ? ['--runas', '0', '--no-netns-quit', '--netns', '/proc/self/fd/0'] : [`${pid}`]
   return ['--foreground', '--quiet', ...addresses, ...closed, ...forwards, ...target]
 }

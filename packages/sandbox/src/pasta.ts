@@ -10,7 +10,7 @@ import { toPastaOptions, type DirectPort } from './pasta-arguments.js'
 import { readProc } from './process-table.js'
 import { assertSpawned } from './service-process.js'
 
-/** Pasta would outlive a crashed peer, and keep the ports. So the end of the shell's input kills its process group. */
+/** A shell wrapper that kills pasta's process group when its stdin closes. Otherwise pasta would outlive a crashed peer, and keep its ports. */
 const leash = 'exec 3<&0; (trap "" TERM; read -r _ <&3; kill -KILL 0) > /dev/null 2>&1 & exec "$@" 3<&- < "$0"'
 const restartMs = 1000
 const startMsMax = 30_000
@@ -28,7 +28,7 @@ export class Pasta {
     this.#words = words
   }
 
-  /** Starts pasta for the network of a process, and waits until the way out exists. @throws with advice for the operator */
+  /** Starts pasta for the network namespace of a process, and waits until the default route exists. @throws with advice for the operator */
   static async start(pid: number, ports: readonly DirectPort[]): Promise<Pasta> {
     const options = toPastaOptions(pid, ports, process.getuid?.() === 0)
     const pasta = new Pasta([`/proc/${pid}/ns/net`, findPasta(), ...options])
@@ -71,7 +71,7 @@ export class Pasta {
       try {
         this.#spawn()
       } catch {
-        // The machine allows no further process now.
+        // The machine cannot start another process at the moment, so retry later.
         this.#maybeRestart()
       }
     }, restartMs)

@@ -22,7 +22,7 @@ export function listProcesses(): ProcessEntry[] {
 
 /** Returns `undefined` if the process does not exist or has ended. */
 export function findProcess(pid: number): ProcessEntry | undefined {
-  // Node reads UTF-8 twice as fast, and a program's stop waits for the list of all processes.
+  // Read as UTF-8, which Node does twice as fast. Speed matters, because stopping a program waits for the list of all processes.
   const stat = readProc(`${pid}/stat`, 'utf8')
   if (stat === '') return undefined
   const fields = statFields(stat)
@@ -51,13 +51,13 @@ export async function findOpenInodes(pids: readonly number[]): Promise<Set<numbe
         if (i % descriptorsPerTurn === 0) await nextTurn()
         const info = unlessEnded(() => readFileSync(`/proc/${pid}/fdinfo/${descriptor}`, 'utf8'))
         if (info === undefined) continue
-        // Linux shows the number from 5.14 on. A ring of io_uring can hold files that have no descriptor.
+        // Give up if the inode is missing, as before Linux 5.14, or if an io_uring has registered files, which have no descriptor.
         const [, inode] = /^ino:\s+(\d+)$/m.exec(info) ?? []
         if (inode === undefined || /^UserFiles:\s+[1-9]/m.test(info)) return undefined
         if (!/^flags:\s+\d*[04]$/m.test(info)) inodes.add(Number(inode))
       }
       const maps = readProc(`${pid}/maps`, 'utf8')
-      // The lists are also empty if only the main thread has ended.
+      // The descriptor list and the memory map are also empty if only the main thread has exited. The open files are then unknown.
       if (maps === '' && findProcess(pid) !== undefined) return undefined
       for (const [, inode] of maps.matchAll(/^\S+ .w.s \S+ \S+ (\d+)/gm)) inodes.add(Number(inode))
     }
@@ -68,7 +68,7 @@ export async function findOpenInodes(pids: readonly number[]): Promise<Set<numbe
   }
 }
 
-/** Lists the TCP sockets that listen in the network of a process. */
+/** Lists the listening TCP sockets in the network namespace of a process. */
 export function listenersOf(pid: number): Array<{ port: number; inode: number; isLoopback: boolean }> {
   const table = readProc(`${pid}/net/tcp`) + readProc(`${pid}/net/tcp6`)
   return Array.from(table.matchAll(/: (\w+):(\w+) \S+ 0A(?: +\S+){5} +(\d+)/g), ([, address = '', port, inode]) => ({
@@ -78,7 +78,7 @@ export function listenersOf(pid: number): Array<{ port: number; inode: number; i
   }))
 }
 
-/** Whether a process handles a signal, or waits for it. Linux drops any other signal to process 1 of a container. */
+/** Whether a process has a handler for a signal, or waits for it. Linux does not deliver any other signal to PID 1 of a container. */
 export function takesSignal(pid: number, signal: NodeJS.Signals): boolean {
   const masks = readProc(`${pid}/status`).match(/(?<=^Sig(Cgt|Blk):\t)\w+/gm) ?? []
   const bit = 1n << BigInt(constants.signals[signal] - 1)
@@ -122,7 +122,7 @@ export function statFields(stat: string): readonly string[] {
  * lead a process group, as in a sandbox.
  */
 export function killHostAndHelpers(hostPid: number): void {
-  // The system reads -0 as the caller's own group, and -1 as all processes.
+  // `kill` would interpret -0 as the caller's own process group, and -1 as all processes.
   if (hostPid <= 1) return
   // The host's group comes last, because the host itself may be the caller.
   for (const target of [...helpersOf(hostPid), -hostPid])

@@ -58,7 +58,7 @@ export class ProcessTree {
     return [...members]
   }
 
-  /** Sends signals to every process that `isMeant` selects, and returns how many there were. */
+  /** Sends signals to every process that the predicate selects, and returns the number of those processes. */
   signal(signals: ReadonlyArray<NodeJS.Signals | 0>, isMeant = (_pid: number) => true): number {
     return this.members().filter(pid => isMeant(pid) && signals.every(signal => send(pid, signal))).length
   }

@@ -9,10 +9,13 @@ const prefixLength = 16
 /** Replaces configuration values with `[NAME]`, in a string or in all strings nested in plain objects and arrays. */
 export type Redact = <T>(data: T) => T
 
-/** Protects against code that prints a secret by accident. It cannot find a value that the code has encoded or split. */
+/**
+ * Creates a function that redacts configuration values, in case the service prints a secret by accident. It cannot find a value that the
+ * code has encoded or split.
+ */
 export function createRedaction(values: ConfigValues = {}): Redact {
   const secrets = Object.entries(values)
-    // The address of an endpoint and the path of a folder are no secrets, and messages must show them.
+    // The address of an endpoint and the path of a folder are not secret, and messages must show them.
     .filter(([name]) => !/^(endpoint|folder)\./.test(name))
     .flatMap(([name, value]) => [...new Set(formsOf(value))].map(text => ({ name, text })))
     .filter(({ text }) => text.length >= lengthMin)

@@ -18,7 +18,7 @@ interface RunningCommandInit {
   readonly log: Logger
   /** Runs when all processes have exited. Returns the cause of the exit if the exit code cannot show it, for example lack of memory. */
   readonly onGone: (exit: ProcessExit) => string | undefined
-  /** Runs after that, and delays `exited`. */
+  /** Runs when all processes have exited. `exited` resolves only after this function has finished. */
   readonly afterwards?: (() => Promise<void>) | undefined
 }
 
@@ -35,7 +35,7 @@ export class RunningCommand {
    */
   readonly exited: Promise<ProcessExit>
   readonly output: Pick<HostOutput, 'mute'>
-  /** Only the caller of an `exec` may use them. */
+  /** The command's standard streams. Only the caller of an `exec` may use them. */
   readonly streams: Pick<ServiceProcess['child'], 'stdin' | 'stdout' | 'stderr'>
   readonly #started: ServiceProcess
   readonly #tree: ProcessTree
@@ -98,11 +98,14 @@ export class RunningCommand {
     this.#suspension[Symbol.dispose]()
     this.#suspension = undefined
     if (this.#phase !== 'gone') this.#signal('SIGCONT')
-    // After a failure, the next signal for the command wakes those parents.
+    // Ignore errors. The next signal for the command also resumes the stopped parent processes.
     void this.#wakeParents().catch(() => undefined)
   }
 
-  /** Tools such as `nsenter`, `script` and `su` stop themselves when they see a stopped child. That can happen after their SIGCONT. */
+  /**
+   * Sends SIGCONT again to parents that are still stopped. Tools such as `nsenter`, `script` and `su` stop themselves when they see a
+   * stopped child, possibly after they received their own SIGCONT.
+   */
   async #wakeParents(): Promise<void> {
     const isStopped = (pid: number): boolean => /^State:\tT/m.test(readProc(`${pid}/status`))
     do await delay(wakeAfterMs, undefined, { ref: false })
@@ -114,7 +117,7 @@ export class RunningCommand {
     return this.#started.runtimePid?.()
   }
 
-  /** Lists the TCP ports on which the processes listen. No neighbour reaches the loopback of a container, so that does not count. */
+  /** Lists the TCP ports on which the processes listen. A container's loopback ports are left out, because no other container can reach them. */
   async ports(): Promise<number[]> {
     const pid = this.#started.pid()
     const listeners = listenersOf(pid).filter(each => !each.isLoopback || this.runtimePid() === undefined)
@@ -124,7 +127,7 @@ export class RunningCommand {
     return listeners.filter(each => open?.has(each.inode) !== false).map(each => each.port)
   }
 
-  /** Describes the processes that have one of these names, without their workers. */
+  /** Describes the server processes that have one of these names. Their worker processes are left out. */
   findServers(names: readonly string[]): Promise<ServerProcess[]> {
     return findServerProcesses(this.#tree.members(), names)
   }
@@ -137,7 +140,7 @@ export class RunningCommand {
       const pid = this.#started.pid()
       const isDeaf = this.runtimePid() !== undefined && !takesSignal(pid, stopSignal)
       process.kill(pid, stopSignal)
-      // After a failure, the time limit ends the container.
+      // Ignore errors, because the container is killed anyway when the grace period ends.
       if (isDeaf) return void this.#endBelow(pid).catch(() => undefined)
     } catch {
       // The command has just ended.
@@ -145,10 +148,13 @@ export class RunningCommand {
     this.#signal('SIGCONT')
   }
 
-  /** A shell as process 1 ignores the signal. Docker would let callers wait for the time limit, and then kill the server below that shell. */
+  /**
+   * Terminates the descendants of a PID 1 that ignores the stop signal, as a shell does. Docker would instead make callers wait for the
+   * whole timeout, and then kill the server below that shell.
+   */
   async #endBelow(first: number): Promise<void> {
     const others = descendantsOf(first)
-    // If the shell ended with its child, Linux would kill the other processes while they save their data.
+    // Suspend the shell first. If it exited with its child, Linux would kill the other processes while they save their data.
     process.kill(first, 'SIGSTOP')
     this.#tree.signal(['SIGTERM', 'SIGCONT'], pid => others.includes(pid))
     while (this.#phase === 'stopping' && others.some(findProcess)) await delay(5)
@@ -157,7 +163,7 @@ export class RunningCommand {
 
   #signal(...signals: NodeJS.Signals[]): void {
     try {
-      // Bubblewrap must stay, to report how the command has ended.
+      // Spare bubblewrap, except with SIGKILL, because it must report the command's exit status.
       this.#tree.signal(signals, pid => signals.includes('SIGKILL') || pid !== this.#started.wrapper)
     } catch {
       // Listing the process tree fails while too many files are open. Signal only the root process; `#follow` kills the rest later.
@@ -173,7 +179,7 @@ export class RunningCommand {
     )
     const ending = await started.ended
     const uptimeMs = performance.now() - begun
-    // A shell at the top of an image ends without passing the signal on.
+    // A shell that is an image's main process exits without forwarding the stop signal, so signal the remaining processes.
     if (this.#phase === 'stopping' && started.stopSignal !== undefined) this.#signal('SIGTERM')
     if (started.isEnding?.() !== true) await tree.gone(() => this.#phase !== 'stopping')
     await started.kill()

@@ -1,4 +1,4 @@
-// Builds the commands of bubblewrap and crun as data. The file sandbox.ts opens their pipes and files, and starts them.
+// Builds the command lines of bubblewrap and crun, without I/O. The file sandbox.ts opens their pipes and files, and starts them.
 
 import { resolve } from 'node:path'
 import { invariant } from '@instar/core'
@@ -19,7 +19,7 @@ import { inTerminal } from './terminal.js'
 /** The paths of the operator's setting, the folders with keys, and the folders of Instar itself. */
 type NamedPaths = Partial<Record<'read' | 'write' | 'hide' | 'keys' | 'installed', readonly string[] | undefined>>
 
-/** Decides what all sandboxes of a peer show and hide. */
+/** Decides which paths all sandboxes of a peer mount, and which they hide. */
 export function toSandbox(peer: DataPaths, named: NamedPaths, machine: Machine): Sandbox {
   const { hide = [], keys = [], installed = [] } = named
   const [read = [], write = []] = [named.read, named.write].map(each => each?.map(path => resolve(path)))
@@ -40,9 +40,8 @@ export function toSandbox(peer: DataPaths, named: NamedPaths, machine: Machine):
 }
 
 /**
- * Builds the start of a command in a new sandbox. Behind the command's own descriptors, bubblewrap expects pipes for `options`, its info,
- * its status and each of `inputs`, and then each path of `mounted`, opened without links.
- *
+ * Builds the command line that starts a command in a new sandbox. After the command's own file descriptors, bubblewrap expects pipes for
+ * `options`, its info, its status and each of `inputs`. Then follows each path of `mounted`, opened without following links.
  * @param isBlocked whether the command waits for a byte from one more pipe
  * @throws if a path is missing, or a variable contains a null character
  */
@@ -70,7 +69,8 @@ export function toLaunch(command: ServiceCommand, sandbox: Sandbox, machine: Mac
     ...namespaces.prefix(container?.network),
     ...toOverlayPrefix(namespaces.pathOfStage(), overlaid)
   ]
-  // The environment goes through a pipe. A command line would show its secrets, and `LD_PRELOAD` would act on bubblewrap itself.
+  // Pass the environment through a pipe. On the command line, its secrets would be visible. As bubblewrap's own environment, `LD_PRELOAD`
+  // would affect bubblewrap itself.
   const bubblewrap = [...enterCgroup(command), ...(enter ?? []), ...sandbox.bubblewrap]
   const words = [...bubblewrap, '--args', `${argsAt}`, '--', ...inTerminal(inner.words, command.terminal)]
   const path = overlaid.length > 0 && { PATH: systemPath() }
@@ -78,7 +78,10 @@ export function toLaunch(command: ServiceCommand, sandbox: Sandbox, machine: Mac
   return { outer, view, options, inputs: inner.inputs, mounted, argsAt, statusAt }
 }
 
-/** Builds the start of a command in a running container. Crun expects a file with `processText` behind the command's own descriptors. */
+/**
+ * Builds the command line that starts a command in a running container. After the command's own file descriptors, crun expects a file that
+ * contains `processText`.
+ */
 export function toExecLaunch(command: ServiceCommand, machine: Machine) {
   const { env, stdio, inside, reach: { namespaces, image, container } = {} } = command
   invariant(
@@ -94,7 +97,7 @@ export function toExecLaunch(command: ServiceCommand, machine: Machine) {
     '--pid'
   ]
   const exec = [...crun(machine), 'exec', '--process', `/dev/fd/${stdio.length}`, containerName]
-  // Such a command can open /dev/stdin and /dev/stdout only if they are pipes. Node would use sockets.
+  // Feed stdin through a real pipe. The command can open /dev/stdin and /dev/stdout only if they are pipes, and Node would use sockets.
   const needsPipes = stdio[0] === 'pipe' && command.terminal === undefined
   const input = needsPipes ? ['/bin/sh', '-c', '{ cat <&9 2>&- & } 9<&0 | "$@"', 'sh'] : []
   const argv = [...input, ...enterCgroup(command), ...enter, '--', ...inTerminal(exec, command.terminal)]
@@ -102,12 +105,12 @@ export function toExecLaunch(command: ServiceCommand, machine: Machine) {
   return { outer, processText: JSON.stringify(toProcess(command, image, container)), needsPipes, namespaces }
 }
 
-/** Returns the words that move a command into its cgroup before it forks. */
+/** Returns a command prefix that moves the command into its cgroup before it forks. */
 function enterCgroup({ cgroup }: ServiceCommand): string[] {
   return cgroup === undefined ? [] : ['/bin/sh', '-c', 'echo 0 > "$0" && exec "$@"', `${cgroup.folder}/cgroup.procs`]
 }
 
-/** Lets a container read its limits, because runtimes such as Java and Node choose the size of their heap from them. */
+/** Mounts the cgroup files into a container, because runtimes such as Java and Node choose their heap size from the limits there. */
 function showCgroups({ cgroup, reach = {} }: ServiceCommand): Reach {
   const { read = [], image, container } = reach
   // With SYS_ADMIN, the container could make the mount writable, and change the cgroup of the peer.
@@ -117,14 +120,17 @@ function showCgroups({ cgroup, reach = {} }: ServiceCommand): Reach {
   return { ...reach, read: [...read, { from: cgroup.mount, to: path }], image: { ...image, mounts } }
 }
 
-/** Returns the words that run in the sandbox, its further options, and the contents of the pipes with the numbers from `at` on. */
+/**
+ * Returns the command line to run inside the sandbox, extra options for bubblewrap, and the contents of the input pipes. The file
+ * descriptors of these pipes start at `at`.
+ */
 function enterImage(command: ServiceCommand, sandbox: Sandbox, machine: Machine, view: View, at: number) {
   const { argv, cwd = '/', env, reach: { namespaces, image, container } = {} } = command
   if (namespaces === undefined || image === undefined) return { words: argv, options: [], inputs: [] }
   const shown = [...view.read, ...view.write].map(placeOf)
   const paths = sandbox.granted.filter(path => shown.includes(path)).map(path => ({ from: path, to: path }))
   if (container !== undefined) {
-    // Unlike bubblewrap, crun could make a read-only mount of the sandbox writable.
+    // Mark read-only sources as read-only again. Unlike bubblewrap, crun could make a read-only mount of the sandbox writable.
     const writable = [...view.write, ...overlaysOf(command.reach)].map(placeOf)
     const limit = (each: ImageRoot['mounts'][number]) =>
       writable.includes(each.from) ? each : { ...each, isReadOnly: true }
@@ -150,10 +156,10 @@ function enterImage(command: ServiceCommand, sandbox: Sandbox, machine: Machine,
   }
 }
 
-/** Each container has a sandbox of its own, so all can have the same name. */
+/** The container name for crun. Each container runs in its own sandbox, so all can have the same name. */
 const containerName = 'service'
 
-/** The launcher limits the whole sandbox, so crun needs no cgroup. */
+/** Returns the base command line of crun. Its cgroup manager is disabled, because the launcher already limits the whole sandbox. */
 function crun(machine: Machine): string[] {
   return [machine.findCrun(), '--root', `${runtimeFolder}/state`, '--cgroup-manager=disabled']
 }
@@ -178,18 +184,19 @@ export function toView(sandbox: Sandbox, reach: Reach, machine: Machine): View {
   const present = (list: readonly string[]): string[] => list.filter(machine.exists)
   const view = {
     read: [...present([...sandbox.system, ...sandbox.read]), ...read],
-    // An earlier process of the service could have made any of these paths a link.
+    // Use the mount form that follows no symbolic link, because an earlier process of the service could have replaced any of these paths with one.
     write: write.map(each => (typeof each === 'string' ? { from: each, to: each } : each)),
-    // Crun refuses a machine that has cgroups of both versions, even if it uses none.
+    // Hide /sys/fs/cgroup from crun, which refuses to run on a machine with both cgroups v1 and v2, even if it uses neither.
     temporary: ['/tmp', '/var/tmp', ...temporary, ...(reach.container ? [runtimeFolder, '/sys/fs/cgroup'] : [])],
     hide: [...sandbox.hide, ...hide],
     shared: [...sharedOf(reach, machine), ...overlaysOf(reach)],
     hostile
   }
   if (isRehearsal === true) {
-    // The rehearsal's own folders hold the sockets through which the peer reaches it.
+    // Do not hide the sockets in the rehearsal's own folders, because the peer connects to the rehearsal through them.
     const sockets = machine.socketPaths().filter(path => !write.some(each => isInside(placeOf(each), path)))
-    // Only namespaces can isolate a grant. Most hosts have none, and Node lets them read no grant anyway. But Node itself may lie in one.
+    // A granted path can be isolated only with shared namespaces. Most hosts have none, and Node's permission model blocks those paths
+    // anyway. So such a host gets only the granted paths that contain Node's own libraries.
     const hasNode = (path: string) => machine.libraryPaths().some(each => isInside(machine.realPath(path), each))
     const grants = present(sandbox.granted).filter(path => reach.namespaces !== undefined || hasNode(path))
     return {
@@ -207,7 +214,7 @@ export function toView(sandbox: Sandbox, reach: Reach, machine: Machine): View {
   }
 }
 
-/** Whether a command is a rehearsal that lacks the namespaces in which it can read live paths. */
+/** Whether a command is a rehearsal that reads paths of the live service, but does not yet have the namespaces that isolate those paths. */
 export function lacksNamespaces(
   { granted }: Sandbox,
   { isRehearsal, namespaces, read = [], live = [] }: Reach = {}
@@ -216,7 +223,10 @@ export function lacksNamespaces(
   return isRehearsal === true && namespaces === undefined && hasLivePaths
 }
 
-/** Root keeps these capabilities, so that its program can use the files of other users and switch to them. None can change a mount. */
+/**
+ * A program of a peer that runs as root keeps these capabilities, so that it can use other users' files and switch to those users. None of
+ * them allows changing a mount.
+ */
 const capabilitiesOfRoot = ['CHOWN', 'DAC_OVERRIDE', 'FOWNER', 'FSETID', 'KILL', 'SETGID', 'SETUID', 'NET_BIND_SERVICE']
 
 function processOptions({ cwd = '/', env, reach = {} }: ServiceCommand, { home }: Sandbox, machine: Machine): string[] {
@@ -224,9 +234,9 @@ function processOptions({ cwd = '/', env, reach = {} }: ServiceCommand, { home }
   const hasNetwork = reach.isRehearsal !== true || namespaces !== undefined
   const common = ['--unshare-pid', '--unshare-ipc', ...(hasNetwork ? [] : ['--unshare-net']), '--cap-drop', 'ALL']
   const asUser = (uid = 0, gid = 0): string[] => ['--unshare-user', '--uid', `${uid}`, '--gid', `${gid}`]
-  // These capabilities count only in the user namespace of the containers. Crun drops most of them before it starts the command.
+  // These capabilities apply only in the user namespace of the containers. Crun drops most of them before it starts the command.
   if (reach.container !== undefined) return ['--unshare-pid', '--cap-add', 'ALL', '--chdir', '/']
-  // With the id 0, the second bubblewrap would need a capability.
+  // Run as user 1, because as user 0 the nested bubblewrap would need a capability.
   if (image !== undefined) return [...common, ...asUser(1, 1), '--chdir', '/']
   const options = [...common, '--chdir', cwd, ...toEnvironmentOptions({ ...env, HOME: home, TMPDIR: undefined })]
   if (reach.isUnprivileged === true) return [...options, ...asUser(65_534, 65_534)]
@@ -246,7 +256,7 @@ function overlaysOf({ namespaces, overlays = [] }: Reach = {}): View['shared'] {
   })
 }
 
-/** Lists the mounts that come from the namespaces of a command. */
+/** Lists the mounts whose sources are in the command's shared namespaces: the image's root and the network files. */
 function sharedOf({ namespaces, image }: Reach, machine: Machine): View['shared'] {
   if (namespaces === undefined) return []
   if (image !== undefined)

@@ -29,7 +29,10 @@ export function hintForExec(output: string): string | undefined {
   return "if the peer's systemd unit has RestrictNamespaces, install Instar 0.5.0 or newer by hand, and run `sudo instar peer start --install`"
 }
 
-/** Whether the machine has this path or its folder, and the sandbox does not. That excludes typos, and most paths of URLs. */
+/**
+ * Whether this path or its parent folder exists on the machine, but not in the sandbox. This check keeps typos and most URL paths from
+ * causing a hint.
+ */
 function isWithheld(path: string, { read, hide, temporary }: View): boolean {
   const isCovered = (mount: string): boolean => hide.some(each => isInside(each, path) && isInside(mount, each))
   if (read.map(placeOf).some(mount => isInside(mount, path) && !isCovered(mount))) return false

@@ -1,29 +1,29 @@
 // Decides which files exist in a sandbox. The root is empty and read-only. Each path that a service may use is mounted into it, and each
-// private path that such a mount would show is covered again.
+// private path that such a mount would expose is masked again.
 
 import { dirname, join, relative, resolve } from 'node:path'
 import { isInside } from '@instar/disk'
 import { toLiveParts, type LivePart } from './live-mounts.js'
 import type { Machine } from './machine.js'
 
-/** A path of the machine that appears in the sandbox, at the same path or at `to`. `from` must not lead through any link. */
+/** A bind mount of a machine's path into the sandbox, at the same path or at `to`. `from` must not lead through a symbolic link. */
 export type Mount = string | { readonly from: string; readonly to: string }
 
-/** The files of one sandbox. */
+/** The file system that one sandbox sees: its mounts, its temporary folders and its hidden paths. */
 export interface View {
   readonly read: readonly Mount[]
   readonly write: readonly Mount[]
-  /** Mounts whose sources only bubblewrap can open, because they lie in its namespaces. */
+  /** Mounts whose sources exist only in the command's shared namespaces, so that only bubblewrap can open them. */
   readonly shared: readonly Bind[]
-  /** Empty, writable folders that end with the sandbox. */
+  /** Empty, writable folders (tmpfs) that disappear with the sandbox. */
   readonly temporary: readonly string[]
-  /** Paths that stay out of sight, even below a mounted folder. */
+  /** Paths that stay hidden, even inside a mounted folder. */
   readonly hide: readonly string[]
-  /** Folders in which a service can create links. No link below them decides what is mounted. */
+  /** Folders in which a service can create symbolic links. Links inside them are never followed when a mount's source is resolved. */
   readonly hostile: readonly string[]
-  /** The sources in `read` whose sockets and named pipes must lead nowhere. */
+  /** The sources in `read` that live processes use. Their sockets and named pipes must be unusable in the sandbox. */
   readonly live?: readonly string[]
-  /** Sockets and named pipes that are covered if another mount shows them. */
+  /** Sockets and named pipes that are masked if another mount exposes them. */
   readonly sockets?: readonly string[]
 }
 
@@ -45,10 +45,9 @@ interface Bind {
 }
 
 /**
- * Returns the options of bubblewrap for a view.
- *
- * @param handOver takes a path that must be opened without links, and returns the number under which bubblewrap gets it
- * @param overlay takes a live folder, and returns the path at which bubblewrap finds its overlay
+ * Returns the mount options of bubblewrap for a view.
+ * @param handOver takes a path that must be opened without following links, and returns the file descriptor at which bubblewrap receives it
+ * @param overlay takes a folder that live processes use, and returns the path at which bubblewrap finds its overlay
  * @throws if a path is missing
  */
 export function toMountOptions(
@@ -79,9 +78,9 @@ export function toMountOptions(
     ...view.shared.map(({ from, to, option }) => ({ to, words: [option, from] }))
   ]
   return [
-    // Root may write the kernel's settings even without capabilities.
+    // Mount /proc/sys read-only, because root can write the kernel's settings even without capabilities.
     ...['--dev', '/dev', '--proc', '/proc', '--ro-bind', '/proc/sys', '/proc/sys'],
-    // Outer folders come first. `--dir` creates parents that all users can enter, because root's program may switch to another user.
+    // Mount parent folders first. `--dir` creates parents that all users can enter, because a program that starts as root may switch to another user.
     ...steps.sort((a, b) => a.to.length - b.to.length).flatMap(({ to, words }) => ['--dir', dirname(to), ...words, to]),
     ...[...inMemory, { to: '/' }].flatMap(({ to }) => ['--remount-ro', to])
   ]
@@ -98,7 +97,7 @@ function bindsOf({ read, write, hostile, live = [] }: View, machine: Machine): B
     const trusted = roots.find(root => isInside(root, path)) ?? path
     const from = join(machine.realPath(trusted), relative(trusted, path))
     if (from === path) return [{ from, to: path, option, isLive }]
-    // The path leads through an operator's link. If the sandbox shows that link, its target is enough.
+    // The path leads through a symbolic link of the operator. If the link is visible in the sandbox, only its target needs a mount.
     const isShown = places.some(each => isInside(each, dirname(path)))
     return (isShown ? [from] : [from, path]).map(to => ({ from, to, option, isLive }))
   }
@@ -114,7 +113,7 @@ function coversOf(
   const covers = new Map<string, boolean>()
   for (const { path, isFolder } of hide.flatMap(machine.maybeFind)) {
     for (const { from, to } of binds) if (isInside(from, path)) covers.set(join(to, relative(from, path)), isFolder)
-    // Below a temporary folder, a stray write beside the data would succeed and vanish.
+    // Mask a hidden folder inside a temporary folder too. Otherwise a stray write next to the data would succeed, and then be lost.
     if (isFolder && temporary.some(each => isInside(each, path))) covers.set(path, true)
   }
   for (const { path } of sockets.flatMap(machine.maybeFind).filter(each => !each.isFolder))

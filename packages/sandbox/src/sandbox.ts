@@ -41,9 +41,8 @@ export interface FoundSandbox {
 }
 
 /**
- * Tries the sandbox for a peer that starts, and remembers if it works.
- *
- * @param keys the folders with keys that the peer knows of
+ * Tests whether the sandbox works when a peer starts, and records a success on disk.
+ * @param keys the known folders with keys, which the sandbox hides
  * @throws InstarError BadConfig if the peer has had a sandbox before and cannot have one now, DiskFull
  */
 export async function findSandbox(
@@ -68,7 +67,7 @@ export async function findSandbox(
   )
 }
 
-/** Starts code of the authors in a session of its own, and in the sandbox if there is one. Throws if no process can be created. */
+/** Starts the authors' code in its own process session, and in the sandbox if there is one. Throws if no process can be created. */
 export function startService(command: ServiceCommand, sandbox: Sandbox | undefined): ServiceProcess {
   if (sandbox === undefined)
     return followPlain(spawnDetached({ ...command, argv: inTerminal(command.argv, command.terminal) }, command.stdio))
@@ -77,17 +76,16 @@ export function startService(command: ServiceCommand, sandbox: Sandbox | undefin
 }
 
 /**
- * Sets up the sandbox of a command without an image. The command starts only at `begin`. Throws if no process can be created.
- *
- * @param pipe a named pipe that is open for reading and writing. Bubblewrap would also begin if its pipe closed, as it would in a crash of
- *   the peer. This pipe cannot close, because bubblewrap itself can write to it.
+ * Sets up the sandbox for a command that has no image. The command starts only when `begin` is called. Throws if no process can be created.
+ * @param pipe a named pipe that is open for reading and writing. Bubblewrap would also start the command if an ordinary pipe closed, as it
+ *   does when the peer crashes. This pipe never closes, because bubblewrap itself holds a write end.
  */
 export function prepareService(
   command: ServiceCommand,
   sandbox: Sandbox,
   pipe: number
 ): { readonly process: ServiceProcess; readonly begin: () => void } {
-  // A command that has not begun has nothing to save.
+  // Allow no grace period yet, because a command that has not started has no data to save.
   const keeper = startKeeper(0)
   const begin = (): void => {
     setStopMs(keeper, command.stopMs ?? 0)
@@ -96,7 +94,10 @@ export function prepareService(
   return { process: startSandbox(command, sandbox, keeper, pipe), begin }
 }
 
-/** Describes all that the sandbox of a command without an image gets. The text also changes if a mounted or hidden path is replaced. */
+/**
+ * Returns a string that identifies the whole sandbox setup of a command without an image. The string also changes if a mounted or hidden
+ * path is replaced.
+ */
 export function describeSandbox(
   { argv, cwd, env, reach = {}, stopMs }: Omit<ServiceCommand, 'stdio'>,
   sandbox: Sandbox
@@ -120,7 +121,7 @@ function startSandbox(command: ServiceCommand, sandbox: Sandbox, keeper: ChildPr
     const { outer, view, options, inputs, argsAt, statusAt } = launch
     for (const path of launch.mounted) opened.push(openWithoutLinks(path))
     const pipes = inputs.map(() => 'pipe' as const)
-    // Images often write their logs to /dev/stdout. That path cannot be opened if it leads to a socket, which Node would use.
+    // Use real pipes, because images often log to /dev/stdout. That path cannot be opened if it is a socket, which Node would use.
     output = image && namespaces?.openPipes()
     const stdio = command.stdio.map((each, i) => output?.writers[i - 1] ?? each)
     const child = spawnDetached(outer, [
@@ -142,7 +143,7 @@ function startSandbox(command: ServiceCommand, sandbox: Sandbox, keeper: ChildPr
     namespaces?.add(started)
     return started
   } finally {
-    // If bubblewrap has not started, this also ends the keeper.
+    // If bubblewrap has not started, closing this pipe also makes the keeper process exit.
     info.destroy()
     for (const descriptor of [...opened, ...(output?.writers ?? [])]) closeSync(descriptor)
   }
@@ -175,7 +176,7 @@ function spawnDetached(
   return assertSpawned(spawn(file, args, { cwd, env, stdio, detached: true, serialization: 'advanced' }))
 }
 
-/** Starts Node in a sandbox. If that fails, says why and what to do. */
+/** Tests the sandbox by starting Node in it. Returns the reason and a remedy if that fails, and undefined otherwise. */
 async function obstacleTo(sandbox: Sandbox): Promise<string | undefined> {
   if (process.platform !== 'linux') return 'bubblewrap needs Linux: move the peer there'
   if (sandbox.bubblewrap.length === 0) return 'bubblewrap (`bwrap`) is not installed: install the package bubblewrap'

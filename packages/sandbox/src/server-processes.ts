@@ -7,7 +7,7 @@ import { findOpenInodes, findProcess, listenersOf, readProc } from './process-ta
 export interface ServerProcess {
   readonly pid: number
   readonly name: string
-  /** Undefined if Linux hides it. */
+  /** The path of the executable. Undefined if Linux does not let the peer read it. */
   readonly executable: string | undefined
   readonly uid: number | undefined
   readonly ports: readonly number[]
@@ -15,7 +15,7 @@ export interface ServerProcess {
   readonly sockets: readonly string[]
 }
 
-/** Describes the processes that have one of these names, also if they do not listen yet. The workers of a server are left out. */
+/** Describes the processes that have one of these names, even if they do not listen yet. The workers of a server are left out. */
 export async function findServerProcesses(pids: readonly number[], names: readonly string[]): Promise<ServerProcess[]> {
   const found: ServerProcess[] = []
   for (const pid of pids) {
@@ -36,7 +36,7 @@ export function hasAddress({ ports, sockets }: ServerProcess): boolean {
   return ports.length + sockets.length > 0
 }
 
-/** If Linux hides the files of the process, the result has all addresses of its network. */
+/** Lists the ports and Unix sockets on which a process listens. If its open files cannot be read, lists all listeners of its network namespace. */
 async function listAddresses(pid: number): Promise<Pick<ServerProcess, 'ports' | 'sockets'>> {
   const open = await findOpenInodes([pid])
   const isOwn = (inode: number): boolean => open?.has(inode) !== false

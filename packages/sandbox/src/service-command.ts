@@ -5,23 +5,26 @@ import type { View } from './sandbox-view.js'
 import type { ServiceProcess } from './service-process.js'
 import type { TerminalSize } from './terminal.js'
 
-/** What one process may use, besides the system, its home and the operator's grants. All mounted paths must exist. */
+/**
+ * What one sandboxed process may access, besides the system folders, its home and the paths that the operator has granted. All mounted
+ * paths must exist.
+ */
 export interface Reach extends Partial<Pick<View, 'read' | 'write' | 'temporary' | 'hide'>> {
-  /** A rehearsal gets an empty home. It can only read the operator's grants, and sees them only in namespaces. */
+  /** A rehearsal gets an empty home. The paths that the operator has granted are read-only for it, and visible only if it has `namespaces`. */
   readonly isRehearsal?: boolean
-  /** The sources in `read` that other processes use too. A rehearsal reaches no socket or named pipe there, or in a grant (R23). */
+  /** The sources in `read` that other processes use too. A rehearsal cannot use a socket or named pipe in them, or in a granted path (R23). */
   readonly live?: readonly string[]
   /** Makes the command see itself as the user `nobody`, for software that refuses to run as root. */
   readonly isUnprivileged?: boolean
-  /** Lets a command of the peer itself open the mounted files of all users in `namespaces`. */
+  /** Lets one of the peer's own commands open mounted files regardless of which user in `namespaces` owns them. */
   readonly readsAllOwners?: boolean
-  /** Replaces the machine's network. A rehearsal has no other network. */
+  /** Shared namespaces, whose network replaces the machine's network. Without them, a rehearsal has no network. */
   readonly namespaces?: Namespaces | undefined
-  /** Further roots of `namespaces`, each of which covers the mount at its path. */
+  /** Overlays from `namespaces`, each of which is mounted over the existing mount at its path. */
   readonly overlays?: ReadonlyArray<{ readonly name: string; readonly path: string; readonly isReadOnly?: boolean }>
-  /** One of the roots of `namespaces`. The command then sees only that root and its mounts. */
+  /** The image to run in, which is one of the root file systems of `namespaces`. The command then sees only that root and its mounts. */
   readonly image?: ImageRoot | undefined
-  /** Makes a container of the image, in this network. */
+  /** Runs the image as a container, with these settings and in the given network. */
   readonly container?: (ContainerSettings & { readonly network: Namespaces | 'machine' }) | undefined
 }
 
@@ -35,7 +38,7 @@ export interface ServiceCommand {
   readonly env: Readonly<Record<string, string | undefined>>
   readonly stdio: ReadonlyArray<'ignore' | 'pipe' | 'ipc'>
   readonly reach?: Reach
-  /** Gives the command a terminal, to which its input and output lead. */
+  /** Runs the command in a pseudo-terminal of this size, which carries its input and output. */
   readonly terminal?: TerminalSize | undefined
   /** The running container in which the command starts, as with `docker exec`. */
   readonly inside?: Pick<ServiceProcess, 'runtimePid'> | undefined
@@ -45,15 +48,15 @@ export interface ServiceCommand {
   readonly stopMs?: number | undefined
 }
 
-/** What all sandboxes of one peer have in common. */
+/** The settings that all sandboxes of one peer share. */
 export interface Sandbox extends Pick<View, 'hide' | 'hostile'> {
-  /** The words that start bubblewrap. */
+  /** The command line that starts bubblewrap. */
   readonly bubblewrap: readonly string[]
   /** The folders of the system, of Node and of Instar, which every command can read. */
   readonly system: readonly string[]
   readonly read: readonly string[]
   readonly write: readonly string[]
-  /** The paths of `read` and `write`, which the operator has named. */
+  /** The paths that the operator has granted: all of `read` and `write`. */
   readonly granted: readonly string[]
   readonly home: string
 }

@@ -3,7 +3,7 @@
 //   peer ─┬─ bubblewrap ── process 1 of the sandbox ── the command ── …
 //         └─ keeper
 //
-// With an image, crun or a second bubblewrap stands before the command. In a container, the command is process 1 again.
+// With an image, crun or a second bubblewrap runs between process 1 and the command. In a container, the command is process 1 again.
 //
 // The kernel ends all processes of a sandbox together with its process 1. The peer kills that process when the command is over. If the peer
 // dies first, the keeper does it. Both are outside the sandbox, so the service cannot prevent this.
@@ -21,17 +21,20 @@ type Ending = Pick<ProcessExit, 'code' | 'signal'>
 
 /** A process that runs code of the authors, in a sandbox or without one. */
 export interface ServiceProcess {
-  /** The peer's child, which has the command's pipes. It leads a session of its own. */
+  /** The peer's direct child process, which has the command's pipes. It is the leader of its own session. */
   readonly child: ChildProcess
   /** The process id of bubblewrap, if there is a sandbox. */
   readonly wrapper?: number | undefined
-  /** If this is set, only the command itself gets a signal to end, and its children do not. */
+  /** If set, a stop sends this signal to the command alone, and not to its children. */
   readonly stopSignal?: NodeJS.Signals | undefined
   /** Resolves when the command itself has ended. */
   readonly ended: Promise<Ending>
-  /** Resolves when `kill` has left no process. */
+  /** Resolves when `kill` has finished, and no process of the sandbox is left. */
   readonly emptied?: Promise<void>
-  /** Whether the sandbox ends by itself, so that no process is left to wait for. `kill` then waits for the kernel. */
+  /**
+   * Whether the sandbox is already shutting down by itself, so that no process is left to wait for. `kill` then only waits for the kernel
+   * to finish.
+   */
   isEnding?(): boolean
   /** Returns the command's process id as the peer sees it. It is reliable once the command has sent a message. */
   pid(): number
@@ -43,7 +46,7 @@ export interface ServiceProcess {
   hintFor(output: string): string | undefined
 }
 
-/** Follows a process that has no sandbox. */
+/** Wraps a child process that runs without a sandbox as a `ServiceProcess`. */
 export function followPlain(child: ChildProcess): ServiceProcess {
   return {
     child,
@@ -55,10 +58,9 @@ export function followPlain(child: ChildProcess): ServiceProcess {
 }
 
 /**
- * Follows a sandbox.
- *
+ * Wraps a bubblewrap process and its keeper as a `ServiceProcess`.
  * @param status receives the reports of bubblewrap's `--json-status-fd`
- * @param stopSignal is set for an image
+ * @param stopSignal is set if the command runs in an image
  */
 export function followSandbox(
   child: ChildProcess,
@@ -83,7 +85,7 @@ export function followSandbox(
       const found = findProcess(first.pid)
       return found !== undefined && found.startTicks === (first.startTicks ?? found.startTicks)
     }) ?? true
-  // The sandbox numbers its processes from 1 on.
+  // Identify the command by its id in the sandbox's PID namespace, which numbers its processes from 1.
   const isCommand = (pid: number): boolean =>
     Number(/^NSpid:.*\t(\d+)$/m.exec(readProc(`${pid}/status`))?.[1]) ===
     (isContainer ? 1 : stopSignal === undefined ? 2 : 3)
@@ -99,14 +101,15 @@ export function followSandbox(
     wrapper: child.pid,
     stopSignal,
     emptied: new Promise(resolve => (onEmptied = resolve)),
-    // Process 1 ends after all others. A process that ends has no command line.
+    // PID 1 of the sandbox exits after all other processes, and an exiting process has an empty command line.
     isEnding: () => first.pid > 0 && tolerate(() => readProc(`${first.pid}/cmdline`)) === '',
     pid: () => command() ?? child.pid ?? 0,
     runtimePid: () => (isContainer && isAlive() && command() ? tolerate(() => childrenOf(first.pid)[0]) : undefined),
     ended: endingOf(child)
       .then(withSignal)
       .then(async ending => {
-        // A service manager may signal all processes. Bubblewrap then ends at once, while the command still answers calls or saves its data.
+        // A service manager may signal all processes. Bubblewrap then exits at once, so wait for the command, which may still be serving
+        // calls or saving its data.
         const pid = ending.signal === 'SIGTERM' || ending.signal === 'SIGINT' ? command() : undefined
         if (pid !== undefined) while (command() === pid) await delay(50)
         return ending
@@ -126,9 +129,10 @@ export function followSandbox(
   }
 }
 
-// The open namespace identifies the sandbox's processes, even if their ids are used again. A process can hide its namespace, so the
-// final kill relies on the open folder of process 1 instead. Crun passes the signal only to process 1 of a container. That process may
-// ignore it, so its children get SIGTERM after half of the time.
+// The script of the keeper, which stops a sandbox after the peer has died. It keeps the PID namespace open, to identify the sandbox's
+// processes even if their ids are reused. A process can hide its namespace, so the final kill uses the open /proc folder of PID 1 instead.
+// Crun forwards the signal only to PID 1 of a container. That process may ignore it, so its children get SIGTERM after half of the grace
+// period.
 const keeperScript = `
 trap '' HUP INT TERM
 while read -r name first <&3 || exit; [ "$name" != '"child-pid":' ]; do :; done
@@ -149,8 +153,8 @@ done
 [ -e /proc/self/fd/5/stat ] && kill -KILL "$first"`
 
 /**
- * Starts the keeper of a sandbox. It reads bubblewrap's `--info-fd` from its pipe 3. When its input closes, it sends `signal` to all processes
- * of the sandbox, and kills them after `stopMs`.
+ * Starts the keeper, a process that stops the sandbox if the peer dies. It reads bubblewrap's `--info-fd` from file descriptor 3. When its
+ * stdin closes, it sends `signal` to all processes of the sandbox, and kills them after `stopMs`.
  */
 export function startKeeper(stopMs: number, signal: NodeJS.Signals = 'SIGTERM'): ChildProcess {
   return assertSpawned(
@@ -163,7 +167,7 @@ export function startKeeper(stopMs: number, signal: NodeJS.Signals = 'SIGTERM'):
   )
 }
 
-/** Gives a keeper another `stopMs`. */
+/** Changes how long a running keeper waits between the stop signal and SIGKILL. */
 export function setStopMs({ stdin }: ChildProcess, stopMs: number): void {
   // The write fails only if the keeper was killed.
   stdin?.on('error', () => undefined).write(`${Math.ceil(stopMs / 100)}\n`)
@@ -171,7 +175,7 @@ export function setStopMs({ stdin }: ChildProcess, stopMs: number): void {
 
 /** Throws if `spawn` has created no process. Node itself reports that only later, with an event. */
 export function assertSpawned(child: ChildProcess): ChildProcess {
-  // Later errors are failed signals or messages. The exit of the process is reported anyway.
+  // Ignore later errors, which come from failed signals or messages. The exit of the process is reported anyway.
   child.on('error', () => undefined)
   if (child.pid !== undefined) return child
   // If too many files are open, the child has no `stdio`, although Node's types say otherwise.
@@ -183,7 +187,7 @@ function endingOf(child: ChildProcess): Promise<Ending> {
   return new Promise(resolve => child.once('exit', (code, signal) => resolve({ code, signal })))
 }
 
-/** Bubblewrap reports the signal that has ended its command like a shell, as 128 plus the signal's number. */
+/** Converts an exit code of 128 plus a signal's number back to that signal. Like a shell, bubblewrap reports a killed command in this way. */
 function withSignal(ending: Ending): Ending {
   const [name] = Object.entries(constants.signals).find(([, number]) => 128 + number === ending.code) ?? []
   return name === undefined ? ending : { code: null, signal: name as NodeJS.Signals }

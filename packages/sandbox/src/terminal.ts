@@ -1,5 +1,5 @@
-// Gives a command a terminal of its own. Node cannot open one, but `script` of util-linux can. The command never gets the operator's
-// real terminal, into which it could type.
+// Runs a command in its own pseudo-terminal. Node cannot open one, but `script` of util-linux can. The command never gets the operator's
+// real terminal, because it could inject keystrokes there.
 
 import { execFile } from 'node:child_process'
 import { findExecutable, systemPath } from './executables.js'
@@ -11,7 +11,7 @@ export interface TerminalSize {
   readonly rows: number
 }
 
-/** Returns the words that run a command in a new terminal of this size. Without a size, the command stays as it is. @throws with advice */
+/** Wraps a command line so that it runs in a new terminal of this size. Without a size, returns it unchanged. @throws with advice */
 export function inTerminal(words: readonly string[], size: TerminalSize | undefined): readonly string[] {
   if (size === undefined) return words
   const [script, stty] = ['script', 'stty'].map(name => findExecutable(name, systemPath()))
@@ -21,17 +21,20 @@ export function inTerminal(words: readonly string[], size: TerminalSize | undefi
   return ['/usr/bin/env', 'SHELL=/bin/sh', script, '--quiet', '--return', '--command', line, '/dev/null']
 }
 
-/** Changes the size of the terminals below a process. A container has a second one, inside that of `script`. */
+/** Resizes the terminals of all descendants of a process. A container has a second terminal, nested in the one that `script` creates. */
 export function resizeTerminal(root: number, { columns, rows }: TerminalSize): void {
   for (const pid of descendantsOf(root)) {
     const [, , , session, terminal = 0] = statFields(readProc(`${pid}/stat`)).map(Number)
     const words = ['-F', `/proc/${pid}/fd/0`, 'rows', `${rows}`, 'cols', `${columns}`]
-    // The command may have ended.
+    // Ignore errors, because the command may have exited.
     if (session === pid && terminal > 0) execFile('stty', words, { env: { PATH: systemPath() } }, () => undefined)
   }
 }
 
-/** If a command ends before crun has read its terminal, crun prints the rest as errors of 255 bytes. This removes their colour and time. */
+/**
+ * Removes the colour and timestamp that crun adds to leftover output. If a command exits before crun has read its terminal, crun prints the
+ * rest as error messages of 255 bytes.
+ */
 export function withoutErrorMarks(output: Buffer): Buffer {
   const marked = /\x1b\[1;31m[\d-]{10}T[\d:.]{15}Z: ([^]{1,510}?)\x1b\[0m\r?\n/g
   const unmark = (all: string, text: string): string => (text.length >= 255 || text.endsWith('\n') ? text : all)

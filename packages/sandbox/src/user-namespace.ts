@@ -1,5 +1,5 @@
 // All containers of a peer share one user namespace. Their root is the peer's user, and their other ids are that user's subordinate ids, as
-// under rootless Docker and Podman. For a peer that runs as root, each id is that of the machine.
+// under rootless Docker and Podman. For a peer that runs as root, each id maps to the same id on the machine.
 
 import { execFile, spawn } from 'node:child_process'
 import { once } from 'node:events'
@@ -14,7 +14,10 @@ import { idMapLines, idMax, toIdMaps, toUsermodCommand, type IdMap, type IdTexts
 import { readProc } from './process-table.js'
 import { assertSpawned } from './service-process.js'
 
-/** A step of the systemd unit leaves the namespace here, because the unit's `NoNewPrivileges` stops `newuidmap`. */
+/**
+ * The path of the user namespace that a step of the systemd unit creates in advance. The peer cannot create it, because the unit's
+ * `NoNewPrivileges` blocks `newuidmap`.
+ */
 export const preparedNamespace = '/run/instar-users'
 
 const packages = { bwrap: 'bubblewrap', crun: 'crun', ip: 'iproute2', pasta: 'passt', newuidmap: 'uidmap' }
@@ -27,12 +30,12 @@ export function missingPackages(): string[] {
   return missing.map(([, name]) => name)
 }
 
-/** Returns a user's maps on this machine. Undefined if the user has too few subordinate ids. */
+/** Returns a user's uid map and gid map, from this machine's subordinate ids. Undefined if the user has too few of them. */
 export function findIdMaps(user: User): readonly [IdMap, IdMap] | undefined {
   return toIdMaps(user, loadIdTexts())
 }
 
-/** Whether an owner of files is a user of this process's containers, other than their root. */
+/** Whether a user id is one of the current user's subordinate ids, and so belongs to a non-root user of a container. */
 export function isSubordinateId(uid: number): boolean {
   const first = findIdMaps(currentUser())?.[0].first ?? Infinity
   return uid >= first && uid < first + idMax
@@ -43,7 +46,11 @@ export function addIdsCommand(username: string): string[] {
   return toUsermodCommand(username, loadIdTexts())
 }
 
-/** Returns the words that run a command as the root of the containers. The namespace lasts as long as this process. @throws with advice */
+/**
+ * Returns a command prefix that runs a command as root in the containers' user namespace. The first call creates the namespace, which lasts
+ * as long as this process.
+ * @throws with advice
+ */
 export function enterUserNamespace(): Promise<string[]> {
   return (entering ??= openNamespace().catch((thrown: unknown) => {
     entering = undefined
@@ -54,7 +61,7 @@ export function enterUserNamespace(): Promise<string[]> {
 async function openNamespace(): Promise<string[]> {
   const user = currentUser()
   const maps = findIdMaps(user)
-  // A command of root has only its effective ids changed while it works for the peer's user.
+  // When root runs a command on behalf of the peer's user, only the effective ids have changed. So set the real ids too.
   const asUser =
     process.getuid?.() === user.uid ? [] : ['setpriv', `--reuid=${user.uid}`, `--regid=${user.gid}`, '--keep-groups']
   const entry = (path: string): string[] => [...asUser, 'nsenter', `--user=${path}`, '--preserve-credentials', '--']
@@ -81,7 +88,7 @@ async function openNamespace(): Promise<string[]> {
     await once(holder.stdout as Socket, 'readable')
     for (const [i, kind] of ['uid', 'gid'].entries()) {
       const map = user.uid === 0 ? undefined : maps?.[i]
-      // With all 2³² − 1 ids, crun would not notice that it runs in a user namespace.
+      // Map one id fewer than the maximum. With all 2³² − 1 ids, crun would not notice that it runs in a user namespace.
       if (map === undefined) writeFileSync(`/proc/${holder.pid}/${kind}_map`, `0 0 ${2 ** 32 - 2}`)
       else await run([...asUser, `new${kind}map`, `${holder.pid}`, ...idMapLines(map).join(' ').split(' ')])
     }
@@ -94,7 +101,7 @@ async function openNamespace(): Promise<string[]> {
   return entry(`/proc/${holder.pid}/ns/user`)
 }
 
-/** Returns the user whose rights this process has. */
+/** Returns the effective user of this process. */
 export function currentUser(): User {
   const [uid = 0, gid = 0] = [process.geteuid?.(), process.getegid?.()]
   try {

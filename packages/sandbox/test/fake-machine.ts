@@ -2,8 +2,8 @@ import type { ImageRoot } from '../src/images/image-root.js'
 import type { Machine } from '../src/machine.js'
 
 /**
- * Returns the machine of an ordinary user. A path's name says what it is: `missing` does not exist, a name with a dot is a file, `.sock`
- * is a socket, and `link` leads to `target` in the same folder.
+ * Creates a fake machine with an unprivileged user. The name of a path decides its kind: `missing` does not exist, a name with a dot is a
+ * file, and `.sock` is a socket. `link` is a symbolic link to `target` in the same folder.
  */
 export function createMachine(facts: Partial<Machine> = {}): Machine {
   const exists = (path: string) => path.startsWith('/') && !path.includes('missing')
@@ -41,7 +41,7 @@ export function createMachine(facts: Partial<Machine> = {}): Machine {
 /** An image that runs as root, without mounts. */
 export const image: ImageRoot = { name: 'web', uid: 0, gid: 0, mounts: [], stopSignal: 'SIGTERM' }
 
-/** Returns one line for each long option and its values. */
+/** Splits command-line arguments into lines, each with one long option and its values. */
 export function toLines(words: readonly string[]): string[] {
   return words.join(' ').split(/ (?=--)/)
 }

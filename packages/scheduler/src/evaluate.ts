@@ -35,14 +35,15 @@ function functionOf(strategy: Strategy, answerOf: AnswerOf): ScheduleFunction {
   if (order.length === 0) return conditions
   return facts => {
     const wave = inWaves(order)(facts)
-    // Report a pause first, because a person must act. Report the wave last, because a closed window also delays the peers ahead.
+    // Report a roll-out that failures have paused first, because an operator must act. Report a wait for the wave last, because another
+    // condition, such as a closed time window, also delays the earlier waves.
     if (wave.decision === 'wait' && wave.kind === 'failures') return wave
     const decision = conditions(facts)
     return decision.decision === 'wait' ? decision : wave
   }
 }
 
-/** Returns what a strategy demands besides its waves. */
+/** Builds a scheduling function that checks all of a strategy's conditions except its waves. */
 function conditionsOf(strategy: Exclude<Strategy, { type: 'any' }>, answerOf: AnswerOf): ScheduleFunction {
   const partOf = (part: SimpleStrategy): ScheduleFunction => conditionsOf(part, answerOf)
   switch (strategy.type) {

@@ -9,9 +9,9 @@ export interface ScheduleFacts {
   /** Whether the operator of this peer has approved the version (`instar peer approve`). */
   readonly approved: boolean
   readonly self: SelfFacts
-  /** The other peers. */
+  /** Counts and filters the other peers, for example by their upgrade status. */
   readonly peers: Peers
-  /** The local time now in a zone of the IANA time zone database, for example `Europe/Berlin`. */
+  /** Returns the current local time in a zone of the IANA time zone database, for example `Europe/Berlin`. */
   readonly timeIn: (zone: string) => LocalTime
   /** The schedule's inputs as plain data, including an entry for each member of this peer's groups. */
   readonly inputs: ScheduleInputs
@@ -37,10 +37,10 @@ export function defineSchedule(schedule: ScheduleFunction): ScheduleFunction {
   return schedule
 }
 
-/** Converts a moment to the local time of a zone. The scheduler has no time zone data of its own. */
+/** Converts a timestamp to the local time of a zone. The caller supplies this function, because the scheduler has no time zone data. */
 export type TimeIn = (zone: string, ms: number) => LocalTime
 
-/** Prepares the inputs for a scheduling function. */
+/** Builds the argument of a scheduling function from the plain inputs. */
 export function factsOf(inputs: ScheduleInputs, timeIn: TimeIn): ScheduleFacts {
   const { version, nowMs, approved, self } = inputs
   let peers: Peers | undefined

@@ -23,7 +23,7 @@ export interface Peers {
   inGroup(group: string): Peers
   /** Selects the peers of another class. `name` is the class name in the version being scheduled. */
   ofClass(name: string): Peers
-  /** Selects the unreachable peers that all other methods leave out. They are counted as they last announced themselves. */
+  /** Selects the unreachable peers that all other methods leave out. Each is counted with the status from its last announcement. */
   silent(): Peers
   /** Narrows the selection to the peers that match the predicate. */
   only(matches: (peer: PeerRow) => boolean): Peers
@@ -52,7 +52,10 @@ function isSilent({ facts, standing }: Row): boolean {
   return !facts.reachable && standing !== 'upgrading' && standing !== 'failed'
 }
 
-/** A peer that holds a failed trial counts as both `upgrading` and `failed`. Both counts are only reasons to wait. */
+/**
+ * Whether the row has this upgrade status. A peer that stays in a failed trial counts as both `upgrading` and `failed`. Counting it twice
+ * is safe, because both counts can only make other peers wait.
+ */
 function hasStanding(row: Row, standing: UpgradeStanding): boolean {
   return row.standing === standing || (standing === 'failed' && row.facts.hasFailed === true)
 }

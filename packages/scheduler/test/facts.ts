@@ -8,7 +8,7 @@ import {
 } from '@instar/core'
 import { factsOf, type ScheduleFunction } from '../src/index.js'
 
-/** The version that all schedules of the tests are for. */
+/** The version to which the peers upgrade in all tests of schedules. */
 export const version = 2
 
 /** Creates another peer of the same class, trusted and reachable. */

@@ -3,7 +3,7 @@ import { factsOf, type ScheduleFunction } from '../src/index.js'
 import { version } from './facts.js'
 
 // Simulates the roll-out of a version over many peers. The simulation covers only schedules: all peers know the same announcements, and
-// every upgrade takes the same time. Peers join and disappear all the time, and two of them lie.
+// every upgrade takes the same time. Peers join and disappear all the time, and two of them announce a false phase.
 
 /** One peer of the simulation. */
 export interface Member {
@@ -48,7 +48,7 @@ export interface RollOutInit {
   readonly fails?: (peer: Member) => boolean
   /** The share of peers that join per hour. The same share is lost per hour. */
   readonly churn?: number
-  /** Whether two peers lie. Default: true. */
+  /** Whether two peers announce a false phase. Default: true. */
   readonly hasLiars?: boolean
   /** Called after each simulation step, to check invariants. */
   readonly look?: (nowMs: number, peers: readonly Member[]) => void

@@ -141,7 +141,7 @@ export function feed(state: TrustState, documents: readonly Uint8Array[]): Trust
   return documents.reduce((each, document) => trust(each, document, nowMs).state, state)
 }
 
-/** The verdict and its code as a short text: `accept`, `ignore Known`, `reject TooLarge`. */
+/** Verifies a document, and returns the verdict and its code as a short text, such as `accept`, `ignore Known` or `reject TooLarge`. */
 export function outcome(state: TrustState, document: Uint8Array): string {
   const { verdict } = trust(state, document, nowMs)
   return verdict.verdict === 'accept' ? 'accept' : `${verdict.verdict} ${verdict.code}`
@@ -188,7 +188,7 @@ export function signTimestamp(version: number, snapshot: number, signer: Signer,
   return signDocument(timestampBody(version, snapshot, later(ms)), [signer])
 }
 
-/** Signs a root that assigns the given keys to each role. Thresholds default to 1. */
+/** Builds the unsigned body of a root document that assigns the given keys to each role. Thresholds default to 1. */
 export function nextRoot(
   version: number,
   keys: Readonly<Record<TopLevelRole, readonly Signer[]>>,
@@ -253,7 +253,7 @@ export function nextDescriptor(state: TrustState, title?: string): Uint8Array {
   return encodeDescriptor(descriptorAt(nextVersionFields(state), title))
 }
 
-/** Changes a document but not its signatures. */
+/** Changes a signed document without signing it again. */
 export function tamper(
   document: Uint8Array,
   change: (parsed: { signed: Record<string, Json>; signatures: Json[] }) => void
@@ -286,7 +286,7 @@ export const shuffled = (length: number) => {
     .map(([order, again]) => [...order, ...again])
 }
 
-/** Creates distinct texts with the form and the length of peer ids. */
+/** Creates distinct strings with the format and the length of peer ids. */
 export function createPeerIds(count: number, from = 0): string[] {
   return Array.from(
     { length: count },

@@ -1,5 +1,5 @@
 const granularityMs = 10
-/** How many more turns of the event loop an author's function gets, if the host was busy until its time limit. */
+/** How many extra iterations of the event loop an author's function gets after its time limit, if the host was busy. */
 const extraTurnsMax = 32
 
 export interface Deadline {
@@ -29,7 +29,7 @@ export class Deadlines {
     const joined = members
     return {
       cancel: () => {
-        // Delete an empty group. Most calls end long before their deadline, so the timer would otherwise visit many empty groups.
+        // Delete an empty bucket. Most calls end long before their deadline, so the timer would otherwise visit many empty buckets.
         if (joined.delete(overrun) && joined.size === 0 && this.#buckets.get(bucket) === joined) {
           this.#buckets.delete(bucket)
         }
@@ -38,9 +38,10 @@ export class Deadlines {
   }
 
   /**
-   * Returns a promise that settles like `answer`, or rejects when the time is over.
+   * Returns a promise that settles like the given one, or rejects when the time is up.
    *
-   * @param late creates the error for a timeout. If it returns undefined, it is asked again in a later turn of the event loop
+   * @param createTimeoutError creates the error for a timeout. If it returns undefined, it is called again in a later iteration of the
+   *   event loop
    */
   limit<T>(answer: Promise<T>, remainingMs: number, late: () => Error | undefined): Promise<T> {
     return new Promise((resolve, reject) => {
@@ -65,8 +66,8 @@ export class Deadlines {
   }
 
   /**
-   * Like {@link limit}, for code whose timeout takes a version out of service. Any caller can use up the time with a slow call of its own.
-   * So on a busy host, the code gets some more turns of the event loop.
+   * Like {@link limit}, for code whose timeout takes a version out of service. Any caller could cause that timeout by keeping the host busy
+   * with a slow call. So on a busy host, the code gets some extra iterations of the event loop.
    */
   limitFairly<T>(answer: Promise<T>, allowedMs: number, late: () => Error): Promise<T> {
     const before = performance.eventLoopUtilization()

@@ -18,11 +18,14 @@ export const defaultLimits = {
   commandsWaitingMax: 10_000,
   /** The maximum number of concurrent queries. Further queries get `Busy`. */
   queriesMax: 10_000,
-  /** The memory for the keys that watched queries have read. A query whose keys do not fit runs again after every write. */
+  /** The memory limit for tracking the keys that watched queries have read. A query whose keys do not fit runs again after every write. */
   watchedBytesMax: 64 * 1024 * 1024,
   /** The maximum number of concurrent flows. Further flows get `Busy`. */
   flowsMax: 1000,
-  /** The total size of the calls that outlive their flows. Each counts as 16 KiB plus its arguments. Above it, the oldest are cancelled. */
+  /**
+   * The memory limit for calls that are still pending after their flow has ended. Each counts as 16 KiB plus its arguments. Above the
+   * limit, the oldest are cancelled.
+   */
   lateCallBytesMax: 64 * 1024 * 1024,
   /** Time limit for a future simulation object in a call to another version. Capped at half of the caller's remaining time (P2). */
   simulationMsMax: 1000,
@@ -45,7 +48,7 @@ export const defaultLimits = {
   outboxBytesMax: 64 * 1024 * 1024,
   /** How long the host tries to deliver a call before the call becomes a dead letter. */
   outboxAgeMsMax: 24 * 3_600_000,
-  /** How long a call of a rolled-back version may hold up newer calls, if its receiver does not serve it. */
+  /** How long a queued call from a rolled-back version may block newer calls in the outbox, if its receiver does not serve that version. */
   outboxUndoneMsMax: 120_000,
   /** The minimum number of delivery attempts for an outbox call, even if they take longer than `outboxAgeMsMax`. */
   outboxAttemptsMin: 5,
@@ -54,7 +57,7 @@ export const defaultLimits = {
   /** The delay before the first retry of an outbox call. It doubles after each further attempt. */
   outboxRetryMsMin: 100,
   outboxRetryMsMax: 30_000,
-  /** The longest delay between two attempts of a disallowed call. It grows if calls wait for more than ten receivers. */
+  /** The longest retry delay for an outbox call that was refused with `Disallowed`. The delay grows if calls wait for more than ten receivers. */
   outboxDisallowedRetryMsMax: 5000,
   /** The maximum number and total size of dead letters. Further calls are discarded, and the status counts them. */
   deadLettersMax: 10_000,
@@ -63,7 +66,7 @@ export const defaultLimits = {
   declinedLettersMax: 1000
 }
 
-/** Returns the limits of a host. The operator can raise those that make a simulation object fail. */
+/** Returns the limits of a host. The operator's `limitFactor` scales the timeouts that make a simulation object fail. */
 export function limitsOf({ limits: { limitFactor = 1 } }: HostPlan): typeof defaultLimits {
   return {
     ...defaultLimits,

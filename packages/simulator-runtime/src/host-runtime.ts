@@ -101,7 +101,10 @@ export class HostRuntime {
     }
   }
 
-  /** Imports and checks all code of the plan. @throws InstarError BundleLoadFailed, which names class, version and cause; ConfigNeeded */
+  /**
+   * Imports and checks all code that the host plan names.
+   * @throws InstarError BundleLoadFailed, which names class, version and cause; ConfigNeeded
+   */
   async load(): Promise<void> {
     this.#code = await loadCode(this.#plan, this.#modules.importOnce)
     this.#configs.assertFits(this.#code)
@@ -161,7 +164,7 @@ export class HostRuntime {
     return serving.watched.run(request.watchId, request, tracked => this.#calls.run(serving, tracked))
   }
 
-  /** Ends the reports on these runs of watched queries. */
+  /** Stops tracking these runs of watched queries, so that `onStale` no longer reports them. */
   forgetRuns(ids: readonly number[]): void {
     this.#serving?.watched.forget(ids)
   }
@@ -180,7 +183,7 @@ export class HostRuntime {
     // A configuration change needs a new process, because modules may hold connections that were opened with the old configuration.
     if (next.configChanges !== this.#plan.configChanges) return undefined
     if (next.object.port !== this.#plan.object.port) return undefined
-    // The store keeps the durability with which it was opened.
+    // A change of the durability setting needs a new process, because an open store cannot change it.
     if (next.durability !== this.#plan.durability) return undefined
     const loaded = await loadCode(next, this.#modules.importOnce)
     if (this.#configs.flawIn(loaded) !== undefined) return undefined
@@ -231,7 +234,10 @@ export class HostRuntime {
     return oldStates(simulations.meta, spaces => sizeOfSpaces(db, spaces))
   }
 
-  /** Replaces the members that new requests see. @param encoded a result of `encodeMembers` */
+  /**
+   * Replaces the list of network members. Requests that start from now on see the new list.
+   * @param encoded a result of `encodeMembers`
+   */
   setMembers(encoded: string): void {
     this.#members = new MemberList(encoded)
     this.#serving?.watched.invalidateMembers()
@@ -248,7 +254,7 @@ export class HostRuntime {
     return this.#accepting()?.outbox
   }
 
-  /** Returns the calls that the outbox has given up, or `undefined` if the host accepts no calls. */
+  /** Returns the dead-letter queue, which holds the calls that the outbox has given up. Returns `undefined` if the host accepts no calls. */
   deadLetters(): DeadLetterControl | undefined {
     return this.#accepting()?.outbox.deadLetters
   }
@@ -389,7 +395,7 @@ export class HostRuntime {
     await this.#serving?.db.close()
   }
 
-  /** Describes which versions this host serves, and how. */
+  /** Describes each version that this host serves, and the object or simulation object that serves it. */
   describe(): readonly FacadeDescription[] {
     const code = this.#code
     return code === undefined ? [] : [code.object, ...code.past, ...code.future].map(describeFacade)
@@ -408,7 +414,7 @@ export class HostRuntime {
     }
   }
 
-  /** Returns the open state, unless this host accepts no calls. */
+  /** Returns the open state, or `undefined` if it is not open yet, or the host is draining or closed. */
   #accepting(): OpenState | undefined {
     return this.#draining || this.#closed ? undefined : this.#serving
   }
@@ -420,7 +426,7 @@ export class HostRuntime {
     this.#accepting()?.timers.followMembers(watched)
   }
 
-  /** Creates the parts that use the open state, and starts their background work. */
+  /** Creates the components that use the open database, such as the outbox and the timers, and starts their background work. */
   async #startServing(db: Database, code: LoadedCode, meta: StateMeta): Promise<void> {
     const isPreparing = (space: string): boolean => this.#preparation?.isBuilding(space) === true
     this.#serving = await createOpenState(db, served(this.#plan, code, meta), this.#init, this.#building, isPreparing)
@@ -452,7 +458,7 @@ export class HostRuntime {
   }
 }
 
-/** Cancels a copy of the state, and follows its progress. */
+/** The options of `HostRuntime.copyState`: a signal that cancels the copy, a progress callback, and optional size limits. */
 export interface CopyOptions {
   readonly signal: AbortSignal
   /** Called after each batch of the state has been copied. */
@@ -461,7 +467,7 @@ export interface CopyOptions {
   readonly sample?: SampleLimits | undefined
 }
 
-/** Describes what this host serves. The object is on trial if the plan allows a rollback to the old version. */
+/** Combines the code and the `meta` record that this host serves. The version counts as on trial if the plan still allows a rollback. */
 function served(plan: HostPlan, code: LoadedCode, meta: StateMeta): Served {
   return { code, className: plan.className, meta, onTrial: plan.rollback !== undefined }
 }

@@ -9,14 +9,14 @@ import type { MemberList } from './members.js'
 import type { ReadSet } from './state/read-set.js'
 import type { defaultLimits } from './default-limits.js'
 
-/** Everything that a host runtime gets from the process that contains it. */
+/** The options and callbacks that the host process passes to its `HostRuntime`. */
 export interface HostRuntimeInit {
   readonly plan: HostPlan
   /** The id of the network. The host refuses a state that belongs to another network. */
   readonly network: string
   /** The id of this peer. A rehearsal has none. */
   readonly peer?: string | undefined
-  /** The members at the start, as a result of `encodeMembers`. Default: this peer alone. */
+  /** The initial list of network members, as a result of `encodeMembers`. Default: this peer alone. */
   readonly members?: string | undefined
   /** The operator's configuration values. Default: none. */
   readonly config?: ConfigValues
@@ -45,8 +45,8 @@ export interface HostRuntimeInit {
    */
   readonly onBroken?: (error: InstarError) => void
   /**
-   * Called when a simulation object has failed (§7). A past one stays in service if the report names a call. Otherwise the host has
-   * stopped using it, and reports the failure again at each start.
+   * Called when a simulation object has failed (§7). If a past simulation object fails in a call, the host keeps using it. In all other
+   * cases the host stops using the simulation object, and reports the failure again at each start.
    */
   readonly onSimulationFailed?: (failed: SimulationFailed) => void
   /**
@@ -54,7 +54,7 @@ export interface HostRuntimeInit {
    * full stop.
    */
   readonly onUnreadable?: (cause: string) => void
-  /** Called once for each outgoing call that counts for the health of its version (§15). */
+  /** Called once when an outgoing call ends, if its outcome counts towards the health of the calling version (§15). */
   readonly onCallEnded?: ((call: EndedCall) => void) | undefined
   /** In a twin upgrade, called when the new version's state is complete and the host serves that version (§8). */
   readonly onBuilt?: (revision: number) => void
@@ -89,10 +89,11 @@ export interface SimulationFailed {
   /** A one-sentence description of the failure, including class, version and method. */
   readonly cause: string
   /**
-   * Absent if the code has failed in a call.
+   * How the simulation object has failed. Absent if its code has failed in a call.
+   *
    * - `build`: its state could not be built.
-   * - `opaque`: another version could not describe a change to it.
-   * - `earlier`: an earlier host has withdrawn it, and has reported why.
+   * - `opaque`: a command of another version has changed the state, and could not say which call is equivalent in this version.
+   * - `earlier`: an earlier host process has taken it out of service, and has already reported why.
    */
   readonly kind?: 'build' | 'opaque' | 'earlier'
   /** The call that caused the failure. Absent if there was no call, for example if the code failed while its state was built. */
@@ -149,11 +150,11 @@ export interface OutgoingCall {
 
 /** An outgoing call that has ended with a success or an error. */
 export interface EndedCall extends Pick<OutgoingCall, 'version' | 'peer' | 'method'> {
-  /** `ok` includes an error that the contract declares. */
+  /** `ok`, or the error code. An error that the contract declares also counts as `ok`. */
   readonly outcome: 'ok' | CallErrorCode
 }
 
-/** Reported while a host opens its state. */
+/** The progress that a host reports while it opens its state and runs transforms. */
 export type StateProgress =
   | { readonly stage: 'opened' }
   | { readonly stage: 'transforming'; readonly to: number; readonly done: number; readonly total?: number }
@@ -166,7 +167,7 @@ interface CallerSignal {
   removeEventListener(type: 'abort', listener: () => void): void
 }
 
-/** A call for this host. */
+/** An incoming method call that this host must run. */
 export interface CallRequest {
   /** The version that last changed the called contract (§6). It is derived from `version`. */
   readonly revision: number
@@ -178,9 +179,9 @@ export interface CallRequest {
   readonly args: Uint8Array
   /** The name of the session: 16 bytes in hexadecimal. Only commands and flows use it, because queries can simply run again. */
   readonly session?: string | undefined
-  /** Counts the requests of a session from 1. Together with `session` it identifies the request (§12). */
+  /** The request's sequence number in its session, counting from 1. Together with `session` it identifies the request (§12). */
   readonly seq: number
-  /** The caller has received the answers to all its requests below this sequence number. */
+  /** The caller has received the responses to all its requests below this sequence number. */
   readonly doneBelow: number
   /** True if the caller has sent this request before, which means that it may already have run. */
   readonly isRepeat?: boolean | undefined
@@ -192,9 +193,9 @@ export interface CallRequest {
   readonly traceparent?: string | undefined
   readonly caller: string
   readonly http?: HttpExchange | undefined
-  /** Present for a step of a flow, which sees the same members as the flow. */
+  /** The list of network members to use. Present for a step of a flow, so that the step sees the same members as its flow. */
   readonly members?: MemberList
-  /** Numbers a run of a watched query. The response is then an encoded `WatchedRun`. */
+  /** The id of this run of a watched query. If it is present, the response is an encoded `WatchedRun`. */
   readonly watchId?: number | undefined
   /** Records the reads of a watched query. The runtime sets it. */
   readonly reads?: ReadSet
@@ -210,14 +211,14 @@ export interface FacadeDescription {
   /** The name of the implementing class as it appears in stack traces. Empty for an anonymous class. */
   readonly implementation: string
   readonly methods: readonly DescribedMethod[]
-  /** The client over fetch names its contract by this value of `fingerprintContract`. */
+  /** The contract's fingerprint, from `fingerprintContract`. The fetch-based client sends it to identify the contract that it uses. */
   readonly fingerprint?: string
   readonly hasReadEntry?: true
   readonly usesHeaders?: true
 }
 
 interface DescribedMethod extends ServedMethod, Pick<Method, 'http'> {
-  /** Present for a gRPC method. With `isPassed`, this version's simulation object passes the call on unchanged. */
+  /** Present for a gRPC method. `isPassed` is true if this version's simulation object forwards the call unchanged. */
   readonly grpc?: { readonly isStream: boolean; readonly isPassed: boolean }
 }
 
@@ -236,7 +237,7 @@ export interface HostStats {
   readonly outbox: OutboxStats
 }
 
-/** Counts the calls that commands have sent to other peers after their commit (§9), since the start of this host. */
+/** The counters of the outbox since the start of this host. The outbox holds the calls that commands have queued for other peers (§9). */
 export interface OutboxStats {
   readonly waiting: number
   readonly delivered: number
@@ -246,13 +247,16 @@ export interface OutboxStats {
   readonly givenUp: number
   /** The receiver with the most waiting calls. Present only if the outbox is almost full, in total or for that receiver. */
   readonly fullest?: string
-  /** A receiver that has banned the method of its first waiting call, after it may have started that call. */
+  /** The id of a receiving peer that rejects its next queued call with `MethodBanned`, although it may already have started that call. */
   readonly bannedBy?: string
   /** The oldest calls that keep failing, one for each receiver. */
   readonly stalled?: StalledCall[]
 }
 
-/** A queued call that is disallowed, is parked, or has failed several times. */
+/**
+ * A queued call that makes no progress. Its receiver has disallowed it, it has failed several times, or it is parked until the receiver
+ * ends a trial.
+ */
 export interface StalledCall extends Pick<OutgoingCall, 'peer' | 'method'> {
   readonly id: string
   readonly queuedMs: number
@@ -263,12 +267,12 @@ export interface StalledCall extends Pick<OutgoingCall, 'peer' | 'method'> {
   readonly waiting: number
 }
 
-/** The encoded result of a call. It has a `head` if the caller uses HTTP, and the class has set headers. */
+/** The encoded result of a call. `head` holds the HTTP response headers, if the caller uses HTTP and the class has set any. */
 export interface EncodedAnswer extends Uint8Array {
   readonly head?: ResponseHead | undefined
 }
 
-/** The headers that a class has set, with names in lower case. Only a redirect has a status. */
+/** The HTTP response headers that a class has set, with names in lower case. `status` is set only for a redirect. */
 export interface ResponseHead {
   readonly status: number | undefined
   readonly headers: ReadonlyArray<readonly [name: string, value: string]>
@@ -278,11 +282,11 @@ export interface ResponseHead {
 export interface HttpExchange {
   /** The caller's headers, for `ctx.header` and for requests to a program. Headers about the connection and the body are already removed. */
   readonly headers: Readonly<Record<string, string>>
-  /** Whether a page of another origin has sent the request, without a token or the operator's permission. */
+  /** Whether this is a cross-origin request from a web page that has neither a token nor the operator's permission. */
   readonly isForeign?: boolean | undefined
   /** Reports that the class has read a header, so that the response depends on it. */
   onRead?(name: string): void
-  /** Reports a successful answer of the program, so that its status and headers (such as cookies) can reach the caller. */
+  /** Reports a successful response of the program, so that its status and headers (such as cookies) can reach the caller. */
   answered(verb: string, status: number, headers: HttpFailed['headers']): void
 }
 

@@ -1,4 +1,5 @@
-// Only `@instar/check` imports these parts. Its reference objects must treat state, arguments and errors exactly as the runtime does.
+// Only `@instar/check` imports this module. The checker compares an upgrade with reference objects, which must treat state, arguments and
+// errors exactly as the runtime does.
 export type { ArgumentsOf } from './contract/contract.js'
 export { pathOf, EntryOfState } from './build/state-mapping.js'
 export type { FacadeCode } from './code/facade.js'

@@ -1,14 +1,14 @@
 import { hash } from 'node:crypto'
 import type { Member } from './definition/context.js'
 
-/** A member as its peer describes it to the host. */
+/** A network member with its groups, as the peer process sends it to the host. */
 export interface ListedMember extends Member {
   readonly groups: readonly string[]
 }
 
 /** The members of one class, in any order. */
 export interface ClassMembers {
-  /** All names that the class has had, because an upgrade can rename it. `any` stands for every class that no earlier entry names. */
+  /** All names that the class has had, because an upgrade can rename it. `any` matches every class that no earlier entry of the list names. */
   readonly names: readonly string[] | 'any'
   readonly members: readonly ListedMember[]
 }
@@ -16,12 +16,15 @@ export interface ClassMembers {
 /** The value of `ctx.id` where no real peer exists: in a rehearsal, a check or a test. */
 export const standInId = 'self'
 
-/** Stands in for the members where no network exists: this peer is the only member of every class. */
+/** Returns a member list for use without a network, in which this peer is the only member of every class. */
 export function onlyMember(id = standInId): ClassMembers {
   return { names: 'any', members: [{ id, labels: {}, groups: [], isReachable: true }] }
 }
 
-/** Encodes the members for a host. A text costs the host almost nothing until its class asks for the members. */
+/**
+ * Encodes the member list as JSON for a host. The host parses it only when its class asks for the members, so an unused list costs almost
+ * nothing.
+ */
 export function encodeMembers(classes: readonly ClassMembers[]): string {
   return JSON.stringify(classes)
 }
@@ -32,12 +35,15 @@ export class MemberList {
   #classes: readonly ClassMembers[] | undefined
   readonly #selections = new Map<string, readonly Member[]>()
 
-  /** @param encoded a result of {@link encodeMembers}, or an empty text while the peer loads its roster */
+  /**
+   * Wraps an encoded member list, which is parsed on first use.
+   * @param encoded a result of {@link encodeMembers}, or an empty string while the peer loads its roster
+   */
   constructor(encoded: string) {
     this.#encoded = encoded
   }
 
-  /** False while the peer loads its roster. The other methods then throw. */
+  /** False while the peer is still loading its list of members. The other methods then throw. */
   get isKnown(): boolean {
     return this.#encoded !== ''
   }
@@ -52,12 +58,12 @@ export class MemberList {
         .filter(({ groups }) => group === undefined || groups.includes(group))
         .map(({ id, labels, isReachable }) => Object.freeze({ id, labels: Object.freeze(labels), isReachable }))
     )
-    // The name of a group may come from a caller, who could invent any number of them.
+    // Empty results are not cached. A caller may supply the group name, and could otherwise fill the cache with invented names.
     if (selected.length > 0) this.#selections.set(key, selected)
     return selected
   }
 
-  /** Returns a hash of the ids, labels and groups of these classes' members. Reachability has no part in it. */
+  /** Returns a hash of the ids, labels and groups of these classes' members. The hash ignores whether a member is reachable. */
   hashOf(classNames: readonly string[]): string {
     const lines = classNames
       .flatMap(name => this.#membersOf(name))

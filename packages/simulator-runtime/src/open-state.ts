@@ -12,7 +12,7 @@ import { TwinBuilds, type TwinBuildsInit } from './build/twin-builds.js'
 import { unmarkUnique } from './state/set-aside.js'
 import { WatchedQueries } from './watch/watched-queries.js'
 
-/** The open database of a host, and the parts that use it. */
+/** The open database of a host, and the components that use it. */
 export interface OpenState extends Serving {
   readonly db: Database
   readonly builds: TwinBuilds
@@ -20,15 +20,15 @@ export interface OpenState extends Serving {
   readonly watched: WatchedQueries
 }
 
-/** What work on the state in the background needs. It runs between commands, never concurrently with a command. */
+/** The dependencies of background work on the state, such as building a new state. Such work runs between commands, never concurrently with one. */
 export type Building = Pick<TwinBuildsInit, 'lane' | 'deadlines' | 'calls' | 'onProgress'> & {
   readonly limits: HostRuntimeLimits
 }
 
 /**
- * Creates and connects the parts that use the open state. The caller starts their background work.
- *
- * @param isPreparing whether the new state of the next upgrade is being built in a space
+ * Creates and connects the components that use the open database, such as the sessions, the outbox and the timers. The caller starts their
+ * background work.
+ * @param isPreparing whether a key space holds the next upgrade's new state, which is still being built
  */
 export async function createOpenState(
   db: Database,
@@ -87,7 +87,7 @@ export async function createOpenState(
     log,
     calls,
     meta: () => simulations.meta,
-    // The peer sets the states of a program aside, because they have files too.
+    // A program's state also has files. So the peer process, and not the host, exports that state for the operator when it goes out of use.
     setsAside: plan.object.program === undefined,
     onSetAside: space => lane.alone(() => simulations.record(unmarkUnique(simulations.meta, space), store)),
     isBuilding: space => builds.isBuilding(space) || isPreparing(space)

@@ -66,7 +66,7 @@ export class NotesCallers {
     throw new Error(`${method} ${path} of version ${version} keeps failing: ${this.#lastError}`)
   }
 
-  /** Returns the answer. After an error, returns `no` if the request has not run, or `unknown` if it may have run. */
+  /** Sends one request, and returns the response body. After an error, returns `no` if the request has not run, or `unknown` if it may have run. */
   async #send(version: number, method: string, path: string, body?: unknown): Promise<object | 'no' | 'unknown'> {
     await delay(10)
     const begun = performance.now()

@@ -137,9 +137,7 @@ export function rpcDecoders({ network }: FuzzedNetwork): readonly Decoder[] {
   ]
 }
 
-/**
- * Cuts the bytes into two pieces, because a connection often delivers a message in pieces. The place of the cut depends only on the bytes.
- */
+/** Splits the bytes into two chunks, because a connection often delivers a message in chunks. The position of the split depends only on the bytes. */
 function inPieces(bytes: Uint8Array): readonly Uint8Array[] {
   const at = bytes.length === 0 ? 0 : ((bytes[bytes.length >> 1] ?? 0) * bytes.length) >> 8
   return [bytes.subarray(0, at), bytes.subarray(at)]
@@ -172,7 +170,7 @@ async function feedChannel(bytes: Uint8Array): Promise<unknown> {
     onCall: async (_, body) => body,
     onHello: () => undefined
   })
-  // Make two calls, so that replies in the input have a call to answer.
+  // Make two calls, so that replies in the fuzzed input can match a pending call.
   const own = { version: 1, className: 'Set', method: 'insert', seq: 0, doneBelow: 0, remainingMs: 60_000 }
   const asked = [channel.request(own, new Uint8Array()), channel.request(own, new Uint8Array())].map(each =>
     each.catch((thrown: unknown) => {
@@ -187,7 +185,7 @@ async function feedChannel(bytes: Uint8Array): Promise<unknown> {
   return sent.map(each => Uint8Array.from(each))
 }
 
-/** Sends the bytes to both ends of a tunnel, each of which has a connection. Returns whether they are still open. */
+/** Sends the bytes to both ends of a tunnel that carries one open connection. Returns whether each end is still open. */
 async function feedTunnels(bytes: Uint8Array): Promise<unknown> {
   const [near, far] = createTransportPair()
   const ends = [

@@ -144,7 +144,7 @@ const trustReaders = [
   'judgeDescriptor'
 ].map(name => `signer:${name}`)
 
-/** Decoders for certificates (sent by peers and operators) and for invitations (contained in tickets). */
+/** Decoders for certificates (sent by peers and operators) and for invitations (with which peers join). */
 function admissionDecoders({
   state,
   newest,

@@ -45,7 +45,7 @@ async function catchUp(
     const [ahead, away] = (await network.startPeers(['ahead', 'away'], { timing })) as [LocalPeer, LocalPeer]
     await fill((await network.client()).object(store, away.id, { version: 1, deadlineMs }), stateBytes, signal)
     await away.stop()
-    // A peer that reaches no other member upgrades only with an approval.
+    // The only other member is stopped, and a peer that reaches no other member needs its operator's approval to upgrade.
     await ahead.control.changePolicy({ set: { approve: true } })
     const last = count + 1
     for (let version = 2; version <= last; version++) {

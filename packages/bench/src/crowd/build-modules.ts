@@ -1,5 +1,6 @@
-// The crowd speaks through the inner modules of the measured build. So its messages have that build's form, and follow that build's rules.
-// The types here describe only the parts that the crowd uses, and must hold for each build that `--against` may name.
+// The crowd (the emulated members of this benchmark) creates its messages with internal modules of the measured build of Instar. So the
+// messages have that build's format, and follow its rules. These types describe only the parts that the crowd uses, and must be valid for
+// every build that `--against` may name.
 
 import type { Announcement, AnnouncementContent } from '@instar/core'
 import type { Libp2p, PrivateKey, Stream } from '@libp2p/interface'
@@ -88,7 +89,7 @@ const filesByFolder = {
   '../node_modules/@libp2p/utils/dist/src': ['index']
 }
 
-/** Loads the inner modules of a built clone. */
+/** Imports the internal modules that the crowd needs from a built clone of Instar. */
 export async function loadBuildModules(clone: string): Promise<BuildModules> {
   const files = Object.entries(filesByFolder).flatMap(([folder, names]) => names.map(name => `${folder}/${name}.js`))
   return Object.assign({}, ...(await Promise.all(files.map(file => importFrom<object>(clone, file))))) as BuildModules

@@ -17,9 +17,8 @@ interface CertificateJson {
 }
 
 /**
- * Returns a function that creates the key and the confirmed certificate of a new member. It copies one real certificate, because the
- * signer's own functions verify the invitation each time.
- *
+ * Returns a function that creates the key and the confirmed certificate of a new member. It uses one real certificate as a template,
+ * because the functions of `@instar/signer` would verify the invitation again for each member.
  * @param witness the key of the ticket's peer
  */
 export async function createIssuer(
@@ -45,7 +44,7 @@ export async function createIssuer(
   }
 }
 
-/** Imports a key once. libp2p imports it for each signature. */
+/** Returns a signing key that imports the private key only once. libp2p's own key imports it again for each signature, which is slow. */
 export function toFastKey({ raw, publicKey }: PrivateKey): SigningKey {
   const toText = (start: number): string => Buffer.from(raw).toString('base64url', start, start + 32)
   const key = createPrivateKey({ format: 'jwk', key: { crv: 'Ed25519', kty: 'OKP', d: toText(0), x: toText(32) } })

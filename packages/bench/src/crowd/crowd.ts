@@ -11,21 +11,24 @@ export interface Member {
   readonly identity: PrivateKey
   /** The member's position in the current roll-out, from 0 to 1. */
   place: number
-  /** Changes the member's state. Call it in a task of the crowd's clock. */
+  /** Changes the state that the member announces. Call it only from a task that runs on the crowd's virtual clock. */
   setState(content: AnnouncementContent): void
 }
 
-/** One announcement of a played member. */
+/** One announcement of an emulated member. */
 export interface Published {
   readonly statement: Announcement
   readonly envelope: Uint8Array
-  /** The form for gossip, before compression. */
+  /** The announcement as it is gossiped, before compression. */
   readonly message: Uint8Array
 }
 
 const regionCount = 5
 
-/** Played members. Each has the measured build's own publisher, which decides on a virtual clock which states it announces. */
+/**
+ * Many members that this one process emulates. Each member uses the announcement publisher of the measured build, which runs on a virtual
+ * clock and decides which states to announce.
+ */
 export class Crowd {
   readonly clock = new VirtualClock()
   readonly members: Member[] = []
@@ -39,7 +42,7 @@ export class Crowd {
     this.#network = network
   }
 
-  /** Adds a member, which announces this state at the next tick. */
+  /** Adds a member, which announces `content` at the next tick of the virtual clock. */
   add({ identity, certificate }: Credentials, content: AnnouncementContent): void {
     const index = this.members.length
     const own = { name: `home-${index}`, labels: { region: `r${index % regionCount}` } }
@@ -67,7 +70,7 @@ export class Crowd {
     })
   }
 
-  /** Advances the clock to its next tasks. Returns the announcements that they have caused. */
+  /** Advances the virtual clock to the next scheduled tasks, runs them, and returns the announcements that they have published. */
   async advance(): Promise<Published[]> {
     this.clock.advance()
     await nextTurn()

@@ -1,5 +1,5 @@
-// A few played members have real connections to the real peer, and answer its syncs and roll calls for all. Three of them send each
-// announcement, as a gossip mesh does. A fourth only listens, and so sees which announcements the peer has accepted.
+// A few emulated members have real connections to the real peer, and serve its syncs and roll calls on behalf of all members. Three of them
+// send each announcement, as a gossip mesh does. A fourth only listens, and so sees which announcements the peer has accepted.
 
 import { invariant, isNewer, type Announcement } from '@instar/core'
 import { generateKeyPair } from '@libp2p/crypto/keys'
@@ -35,17 +35,17 @@ const redialEveryMs = 2000
 const syncEveryMs = 60_000
 const timeoutMs = 120_000
 
-/** The connections between the crowd and the real peer. */
+/** The few emulated members that have real connections to the real peer. */
 export class Neighbours {
   /** The announcements of the real peer, in order. */
   readonly heard: Announcement[]
-  /** `relayed` is the position, among the sent messages, of the newest one that the peer has passed on. */
+  /** Counters of messages, syncs and redials. `relayed` is the highest sequence number of a sent message that the real peer has forwarded. */
   readonly counts = { sent: 0, relayed: 0, syncs: 0, emptySyncs: 0, redials: 0 }
   readonly #init: NeighboursInit
   readonly #topic: string
   readonly #neighbours: Neighbour[] = []
   readonly #roster = new Map<string, Published>()
-  /** The position of each sent message that the peer has not passed on. */
+  /** The sequence number of each sent message that the real peer has not forwarded yet. */
   readonly #unrelayed = new Map<string, number>()
   #timers: NodeJS.Timeout[] = []
   #realEnvelope: Uint8Array | undefined
@@ -68,14 +68,14 @@ export class Neighbours {
     return this.#unrelayed.size
   }
 
-  /** Whether the listener gets the peer's gossip. */
+  /** Whether the listening neighbour has the real peer in its gossip mesh, and so receives its messages. */
   get isListening(): boolean {
     return this.#neighbours[senderCount]?.node.services.pubsub.getMeshPeers(this.#topic).length === 1
   }
 
   async connect(): Promise<void> {
     for (const member of this.#init.members.slice(0, neighbourCount)) await this.#start(member)
-    // A starting or overloaded peer may refuse a dial or a sync. The next turn tries again.
+    // A starting or overloaded peer may refuse a dial or a sync. The timers below retry both.
     const dial = () => this.#dial().catch(() => undefined)
     await dial()
     this.#timers = [
@@ -89,16 +89,16 @@ export class Neighbours {
     await Promise.all(this.#neighbours.splice(0).map(async ({ node }) => node.stop()))
   }
 
-  /** Gossips an announcement. From now on, syncs offer it too. */
+  /** Gossips an announcement to the real peer, and also offers it in all later syncs. */
   send(published: Published): void {
     this.#record(published)
     this.#unrelayed.set(toTag(published.message), ++this.counts.sent)
     const senders = this.#neighbours.slice(0, senderCount)
-    // The senders take turns at being the first.
+    // Rotate the order of the senders, so that each is the first equally often.
     this.#gossip([...senders.splice(this.counts.sent % senderCount), ...senders], published.message)
   }
 
-  /** Gossips about a member that the peer does not know, which makes the peer sync. */
+  /** Gossips an announcement of a member that the real peer does not know, which makes that peer start a sync. */
   async provokeSync(): Promise<void> {
     const { modules, published } = this.#init
     const key = await generateKeyPair('Ed25519')
@@ -194,7 +194,7 @@ export class Neighbours {
     return this.#realHello
   }
 
-  /** The crowd has no trust documents, so it repeats the heads of the real peer. */
+  /** Builds a neighbour's hello for a sync. Emulated members have no trust documents, so they claim the same newest documents as the real peer. */
   #createHello({ peer }: Neighbour, digest: readonly string[]): object {
     invariant(this.#realHello !== undefined, 'the real peer syncs first')
     const announcements = [this.#roster.get(peer)?.envelope]
@@ -218,11 +218,14 @@ export class Neighbours {
     frames.close()
   }
 
-  /** Each name crosses each connection once: half of the neighbours send all names, and the others receive them. */
+  /**
+   * Responds to the real peer's roll calls, which search for live members. As in a real network, each member's name crosses each connection
+   * once: half of the neighbours send all names, and the others receive them.
+   */
   async #serveRollCalls(neighbour: Neighbour, inbound: Stream, connection: Connection): Promise<void> {
     const { modules } = this.#init
     const frames = modules.lpStream(inbound)
-    // The loop ends with the error of the closed stream.
+    // The loop ends when the stream closes, because `read` then throws.
     for (;;) {
       const asks = modules.decodeRollCall((await frames.read()).subarray()).value?.asks === true
       if (!asks || Date.now() - (neighbour.rollCall?.answeredAtMs ?? 0) < rollCallMs) continue
@@ -235,7 +238,7 @@ export class Neighbours {
   }
 }
 
-/** A short envelope ends with its signature, which identifies it. */
+/** Returns a key that identifies a gossip message: its last bytes, which belong to the signature. */
 function toTag(message: Uint8Array): string {
   return Buffer.from(message.subarray(-12)).toString('latin1')
 }

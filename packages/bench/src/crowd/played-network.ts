@@ -15,18 +15,21 @@ export interface PlayedNetworkInit {
   readonly build: Build
   readonly memberCount: number
   readonly signal: AbortSignal
-  /** The start of the path of each CPU profile. Without it, the peer is not profiled. */
+  /** The path prefix of the CPU profile files. Without it, the peer is not profiled. */
   readonly profilePrefix?: string | undefined
 }
 
-/** The cost of some work to the real peer, in seconds and megabytes. `memory` is the resident size at its end. */
+/** The resources that the real peer used for some work, in seconds and megabytes. `memory` is its resident size when the work ended. */
 export type Cost = Readonly<Record<'time' | 'cpu' | 'received' | 'sent' | 'memory', number>>
 
 const patience = { ms: 120_000, msPerMember: 30 }
-/** A replay stays below the peer's limits for reading and queueing gossip. */
+/** Flow control for replaying announcements. These values stay below the peer's limits for reading and queueing gossip. */
 const replay = { perSecond: 500, windowLength: 1000, stallMs: 15_000 }
 
-/** Starts a real peer and creates a crowd, but does not connect them. Stops and removes all after `work`. */
+/**
+ * Starts a real peer and creates the emulated members, without connecting them, and runs `work`. Afterwards, stops everything and removes
+ * the temporary folder.
+ */
 export async function withPlayedNetwork<T>(
   init: PlayedNetworkInit,
   work: (network: PlayedNetwork) => Promise<T>
@@ -46,7 +49,7 @@ export async function withPlayedNetwork<T>(
   }
 }
 
-/** One real peer among played members. */
+/** One real peer among many emulated members. */
 export class PlayedNetwork {
   readonly init: PlayedNetworkInit
   readonly peer: RealPeer
@@ -61,7 +64,7 @@ export class PlayedNetwork {
     this.neighbours = neighbours
   }
 
-  /** Returns the cost of some work, and keeps its profile under this name. */
+  /** Runs `work`, and returns the resources that the peer used for it. If profiling is on, saves the CPU profile under `name`. */
   async measure(name: string, work: () => Promise<unknown>): Promise<Cost> {
     if (this.init.profilePrefix !== undefined) await this.peer.probe.takeProfile()
     const before = await this.peer.probe.usage()
@@ -70,7 +73,7 @@ export class PlayedNetwork {
     return this.#endMeasurement(name, startMs, before)
   }
 
-  /** Restarts the peer without its neighbours. Returns the cost until its service responds. */
+  /** Restarts the peer with its neighbours disconnected. Returns the resources that the peer used until its service responded. */
   async measureRestart(): Promise<Cost> {
     await this.peer.stop()
     await this.neighbours.disconnect()
@@ -79,29 +82,30 @@ export class PlayedNetwork {
     return this.#endMeasurement('restart', startMs)
   }
 
-  /** Gossips announcements as fast as the peer passes them on, up to a limit. */
+  /** Gossips announcements as fast as the real peer forwards them, up to a rate limit. */
   async replay(published: readonly Published[]): Promise<void> {
     const { counts } = this.neighbours
     for (const each of published) {
-      // The peer does not pass on an announcement that a sync has brought first. So a full window may never open.
+      // The peer does not forward an announcement that it has already received in a sync. So the send window can stay full for ever, and is
+      // reset after a timeout.
       if (!(await this.poll(() => counts.sent - counts.relayed < replay.windowLength, replay.stallMs)))
         counts.relayed = counts.sent
       await this.sendPaced(each, replay.perSecond)
     }
   }
 
-  /** Gossips an announcement when it is due at this rate, whether the peer keeps up or not. */
+  /** Gossips an announcement at the fixed rate `perSecond`, even if the real peer cannot keep up. */
   async sendPaced(published: Published, perSecond: number): Promise<void> {
     const catchUpMs = 250
     this.#nextSendMs = Math.max(this.#nextSendMs, performance.now() - catchUpMs) + 1000 / perSecond
     const earlyMs = this.#nextSendMs - performance.now()
     if (earlyMs > 15) await wait(earlyMs, undefined, { signal: this.init.signal })
-    // A crowd that lags behind must still serve its connections.
+    // Even when sending is behind schedule, yield to the event loop now and then, so that the connections are still served.
     else if (this.neighbours.counts.sent % 8 === 0) await nextTurn()
     this.neighbours.send(published)
   }
 
-  /** Waits until the peer has passed on all announcements, or passes on no more. */
+  /** Waits until the real peer has forwarded all announcements, or has stopped making progress. */
   async drain(): Promise<void> {
     const { neighbours } = this
     for (let left = Infinity; neighbours.unrelayedCount > 0 && neighbours.unrelayedCount < left;) {
@@ -111,12 +115,12 @@ export class PlayedNetwork {
     }
   }
 
-  /** Returns whether a condition has come true in time. @throws Error if the peer ends */
+  /** Polls a condition, and returns whether it became true before the timeout. @throws Error if the peer exits */
   poll(holds: () => boolean | Promise<boolean>, timeoutMs: number, everyMs?: number): Promise<boolean> {
     return pollWhileRunning(this.peer, this.init.signal, holds, timeoutMs, everyMs)
   }
 
-  /** Like `poll`, for a condition that must come true. */
+  /** Like `poll`, but throws if the condition does not become true in time. */
   async until(what: string, holds: () => boolean | Promise<boolean>, everyMs?: number): Promise<void> {
     if (!(await this.poll(holds, toPatienceMs(this.init), everyMs))) throw new Error(`gave up waiting until ${what}`)
   }

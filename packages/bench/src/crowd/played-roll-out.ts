@@ -1,6 +1,6 @@
-// The timeline of a patch with the default schedule, on the crowd's virtual clock. Each member goes through the states that a real peer of
-// the build has gone through. This file adds only their times, the waits for earlier waves, and a failure. A wave begins when enough
-// commits have been *announced*, so a build that delays them gets a longer roll-out.
+// Emulates the roll-out of a patch with the default schedule, on the crowd's virtual clock. Each member goes through the states that were
+// recorded from a real peer of the measured build. This file adds only their timing, the waits for earlier waves, and a failure. A wave
+// begins when enough commits have been *announced*, so a build that delays its announcements gets a longer roll-out.
 
 import {
   chainIdPrefixLength,
@@ -21,23 +21,23 @@ export interface PlayedRollOutInit {
   /** The states of a real peer during a patch from version 1 to version 2, up to its commit. */
   readonly recording: readonly AnnouncementContent[]
   readonly from: VersionRef
-  /** The new version, with its whole chain id. */
+  /** The new version, with its full chain id. */
   readonly to: VersionRef
-  /** The real peer has a place in the waves, but no played member waits for it. */
+  /** The id of the real peer. It is assigned to a wave, but no emulated member waits for it. */
   readonly realPeer: string
-  /** If true, all members get ready, but no wave begins. */
+  /** If true, all members become ready to upgrade, but no member upgrades. */
   readonly isHeld?: boolean
 }
 
 const trialMs = 60_000
-/** Each of these phases lasts between half of this time and one and a half times as long. Other phases last one tick. */
+/** The mean duration of these phases. The actual duration is random, from 0.5 to 1.5 times the mean. Other phases last one tick. */
 const phaseMs: Partial<Record<Phase, number>> = { fetching: 2000, rehearsing: 1000, preparing: 500, draining: 50 }
-/** A member learns of a release, or of the end of a wave, within this time. */
+/** The longest time until gossip informs a member of a release, or of the end of a wave. */
 const gossipMs = 2000
 const passedShare = 0.8
 const waitsForMax = 3
 
-/** Moves the played members through one roll-out. */
+/** Moves the emulated members through one roll-out. */
 export class PlayedRollOut {
   /** The index of the real peer's wave. */
   readonly realWave: number
@@ -47,9 +47,9 @@ export class PlayedRollOut {
   readonly #fromSwitch: readonly AnnouncementContent[]
   readonly #startMs: number
   readonly #startWallMs = Date.now()
-  /** When each member has begun each of the steps that it announces. */
+  /** For each member, the start time of each upgrade step that it has announced. */
   readonly #stepsMs = new Map<Member, number[]>()
-  /** The members that are ready, each with the index of its wave. */
+  /** The members that are ready to upgrade, each with the index of its wave. */
   readonly #waiting = new Map<Member, number>()
   readonly #committed = new Set<string>()
   #wave = -1
@@ -113,7 +113,7 @@ export class PlayedRollOut {
     return published
   }
 
-  /** Lets the first played member in the order roll back, at this virtual time after now. */
+  /** Makes the first emulated member of the first wave roll back, after `delayMs` of virtual time. */
   failFirstMember(delayMs: number): void {
     const [member] = this.#waves.flat() as [Member]
     const versions = [{ ...this.#shortRef(), phase: 'rolledBack' as const, reason: 'it crashed' }]
@@ -152,7 +152,10 @@ export class PlayedRollOut {
     this.#init.crowd.clock.after(isEndOfPhase ? lastsMs : 0, () => this.#walk(member, rest, onEnd))
   }
 
-  /** Gives the steps the member's own times, to the millisecond. Equal times would compress better than real ones. */
+  /**
+   * Sets a member's state, and gives its upgrade steps individual, slightly random timestamps. Identical timestamps at all members would
+   * compress better than real ones.
+   */
   #enter(member: Member, state: AnnouncementContent): void {
     const times = this.#stepsMs.get(member) ?? []
     this.#stepsMs.set(member, times)

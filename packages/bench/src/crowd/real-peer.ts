@@ -10,7 +10,10 @@ import type { PrivateKey } from '@libp2p/interface'
 import type { Build } from '../other-build.js'
 import { getText, Probe } from '../probe/probe.js'
 
-/** The measured peer. Unlike a `LocalPeer`, it prints no JSON for each announcement, and its start has no time limit. */
+/**
+ * The one real peer that the crowd benchmark measures. Unlike a `LocalPeer`, it prints no JSON for each announcement, and its start has no
+ * timeout.
+ */
 export class RealPeer {
   readonly probe: Probe
   readonly httpPort: number
@@ -56,20 +59,20 @@ export class RealPeer {
     if (this.#child?.kill() === true) await once(this.#child, 'exit')
   }
 
-  /** @throws Error with the peer's last output */
+  /** Checks that the peer's process is still running. @throws Error with the peer's last output */
   assertRunning(): void {
     if (this.#child === undefined)
       throw new Error(`the peer has ended: ${readFileSync(this.#path('output'), 'utf8').slice(-1000)}`)
   }
 
-  /** Runs a command with the network's keys, and returns its output. @throws Error if the command fails */
+  /** Runs an `instar` command with the network's keys, and returns its output. @throws Error if the command fails */
   async run(...words: readonly string[]): Promise<string> {
     const args = [this.#build.instarPath, ...words, '--data', 'peer', '--keys', 'keys']
-    // A release writes its proposal to the working directory.
+    // Run in the network's folder, because `instar release` writes its proposal to the working directory.
     return (await promisify(execFile)(process.execPath, args, { cwd: this.#directory })).stdout.trim()
   }
 
-  /** Returns the body of a response of the control API. */
+  /** Sends a GET request to the peer's control API, and returns the body of the response. */
   get(path: string): Promise<string> {
     const [name = '', value] = readFileSync(this.#path('peer/control.auth'), 'utf8').trim().split(': ')
     return getText({ socketPath: this.#path('peer/control.sock'), path: `/v1/${path}`, headers: { [name]: value } })

@@ -15,7 +15,7 @@ interface StageOptions {
   readonly quick: boolean
 }
 
-/** One part of the suite. Its results have the keys of `units`. */
+/** One stage of the crowd benchmark, such as `join` or `release`. `run` returns one value for each metric in `units`. */
 export interface Stage<Metric extends string = string> {
   readonly name: string
   readonly units: Readonly<Record<Metric, string>>
@@ -24,7 +24,7 @@ export interface Stage<Metric extends string = string> {
 
 const defineStage = <Metric extends string>(stage: Stage<Metric>): Stage => stage
 
-/** The stages in their order. The burst leaves a paused roll-out, so it is the last. */
+/** The stages in the order in which they run. `burst` must be the last, because it leaves a paused roll-out behind. */
 export const stages: readonly Stage[] = [
   defineStage({ name: 'join', units: { cpu: 's', time: 's', received: 'MB', memory: 'MB' }, run: measureJoin }),
   defineStage({ name: 'idle', units: { cpu: '% of a core', sent: 'MB/day', memory: 'MB' }, run: measureIdle }),
@@ -70,12 +70,18 @@ export const stages: readonly Stage[] = [
 ]
 
 const dashboardRequests = ['overview', 'status', 'names', 'roll-out']
-/** The dashboard loads at the first of these shares of commits, and refreshes at the others. A garbage collection can distort a single refresh. */
+/**
+ * The fractions of committed members at which the benchmark sends the dashboard's requests. The first is the initial load, and the others
+ * are refreshes. There are several, because a garbage collection can distort a single one.
+ */
 const refreshAtShares = [0.1, 0.2, 0.3, 0.4, 0.5, 0.6, 0.7, 0.8]
 const burstPerSecond = 1000
 const minuteMs = 60_000
 
-/** Returns the states of a real peer during a patch. Among only four members, a peer announces each of them. */
+/**
+ * Records the states that a real peer announces during a patch. The network has only four other members, so that the peer announces every
+ * state and skips none.
+ */
 export function recordPatch({ build, signal }: PlayedNetworkInit): Promise<AnnouncementContent[]> {
   return withPlayedNetwork({ build, signal, memberCount: 4 }, async network => {
     const { neighbours } = network
@@ -86,7 +92,10 @@ export function recordPatch({ build, signal }: PlayedNetworkInit): Promise<Annou
   })
 }
 
-/** Instar 0.4.0 fetches one page of members a minute, unless gossip about an unknown member hurries it. */
+/**
+ * Measures the peer until it knows all members. The benchmark keeps triggering syncs, because Instar 0.4.0 would otherwise fetch only one
+ * page of members per minute.
+ */
 async function measureJoin(network: PlayedNetwork) {
   const { neighbours, peer, init } = network
   const { counts } = neighbours
@@ -97,7 +106,7 @@ async function measureJoin(network: PlayedNetwork) {
       const { syncs } = counts
       await neighbours.provokeSync()
       const hasSynced = await network.poll(() => counts.syncs > syncs, 3000)
-      // A status costs the peer time, so ask only when the syncs bring no more members.
+      // A status request adds to the measured processor time, so send one only when the syncs bring no more members.
       if (hasSynced && counts.emptySyncs === checkedCount) return false
       checkedCount = counts.emptySyncs
       return (await peer.status()).peerCounts.admitted === init.memberCount
@@ -126,7 +135,8 @@ async function measureRelease(network: PlayedNetwork, { recording, quick }: Stag
   async function playUntil(committedShare: number): Promise<void> {
     while (crowd.clock.hasTimers && rollOut.committedShare < committedShare) {
       await network.replay(await rollOut.advance())
-      // The played waves do not count the real peer, so they may lag behind the real ones by one.
+      // Detects whether the real peer upgrades before its wave. The emulated waves do not count the real peer, so they may lag one wave
+      // behind the real ones.
       isEarly ||= rollOut.wave < rollOut.realWave - 1 && hasBegun(neighbours.real, to.version)
     }
     await network.drain()
@@ -180,7 +190,10 @@ async function measureRestart(network: PlayedNetwork) {
   return { cpu, time, 'cpu until all are live': cpuMs / 1000, memory: residentBytes / 1e6 }
 }
 
-/** All members get ready, and their announcements arrive at a fixed rate. The first member's failure comes last, without any priority. */
+/**
+ * Measures a burst of announcements: all members become ready to upgrade, and their announcements arrive at a fixed rate. The first
+ * member's failure report comes last, without any priority.
+ */
 async function measureBurst(network: PlayedNetwork, { recording }: StageOptions) {
   const { neighbours, peer, init } = network
   const burst = await prepareBurst(network, recording)
@@ -231,12 +244,12 @@ async function prepareBurst(network: PlayedNetwork, recording: StageOptions['rec
   while (rollOut.elapsedMs < minuteMs) burst.push(...(await rollOut.advance()))
   const isReady = async () => (await peer.status()).versions.some(({ phase }) => phase === 'waiting')
   await network.until('the peer is ready', isReady, 500)
-  // A build may announce twice that it is ready. Keep the newest announcement, so that all builds get the same burst.
+  // In some builds, a member announces twice that it is ready. Keep only its newest announcement, so that all builds get the same burst.
   const failure = burst.splice(-1)
   return [...new Map(burst.map(each => [each.statement.peer, each])).values(), ...failure]
 }
 
-/** On an overloaded machine, a replay of calls can find a good version slow. So the patch has none. */
+/** Publishes a patch with the replay of calls turned off. On an overloaded machine, that health check can wrongly report a good version as slow. */
 function publishPatch({ peer, neighbours, init }: PlayedNetwork, ...options: readonly string[]): Promise<string> {
   const module = init.build.fixture(neighbours.real.floor === 1 ? 'store-patch' : 'store')
   return peer.run('release', module, '--yes', '--no-wait', '--timeout', '10m', '--health', 'replay:off', ...options)

@@ -45,7 +45,10 @@ export const crowdSuite: Suite = {
   }
 }
 
-/** A build may break down in a large crowd. The results of its earlier stages then remain, and all later stages count as failed. */
+/**
+ * Runs the chosen stages in order. If a build fails under a large crowd, the results of its earlier stages are kept, and all later stages
+ * count as failed.
+ */
 async function runStages(
   { quick, progress, signal }: SuiteContext,
   subject: string,

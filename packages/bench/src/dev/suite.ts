@@ -16,7 +16,7 @@ interface Subject {
 }
 
 const shortest = ['--yes', '--schedule', 'eager', '--probation', '0s', '--stable', '0s']
-/** An author thinks between two saves. The peers finish the previous release meanwhile. */
+/** The delay between two saves, as a real author would have. It lets the peers finish the previous release. */
 const restMs = 1000
 
 const toSource = (answer: number): string => `
@@ -65,7 +65,7 @@ async function startReleasing(network: LocalNetwork, module: string): Promise<Su
   return { name: 'instar release', module, url: peer.httpUrl, release }
 }
 
-/** Returns the milliseconds until the peer gives the new answer, which is before `instar release` ends. */
+/** Saves a changed module, and returns the milliseconds until the peer returns the new value. That happens before `instar release` exits. */
 async function measureSave({ module, url, release }: Subject, answer: number): Promise<number> {
   await pause(restMs)
   const savedMs = performance.now()

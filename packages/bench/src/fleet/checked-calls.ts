@@ -1,4 +1,4 @@
-/** The methods of one peer's object that the checked calls use. */
+/** The methods of one peer's object that {@link CheckedCalls} uses. */
 export interface Entries {
   write(at: number, value: number): Promise<unknown>
   read(at: number): Promise<number | undefined>
@@ -6,7 +6,7 @@ export interface Entries {
 
 const callEveryMs = 200
 
-/** Writes a new entry five times a second, to one object after the other. */
+/** Writes a new entry five times a second, to the objects in round-robin order. Afterwards, it can verify that no write was lost. */
 export class CheckedCalls {
   readonly #writes: Array<{ readonly object: Entries; readonly failure: Promise<string | undefined> }> = []
   readonly #timer: NodeJS.Timeout
@@ -23,7 +23,7 @@ export class CheckedCalls {
     clearInterval(this.#timer)
   }
 
-  /** Stops, and reads every entry back. Returns the number of writes, and a reason for each write that failed or is missing. */
+  /** Stops writing, and reads every entry back. Returns the number of writes, and a reason for each write that failed or is missing. */
   async check(): Promise<{ readonly calls: number; readonly lost: readonly string[] }> {
     this.stop()
     const lost: string[] = []

@@ -8,7 +8,10 @@ import { Probe } from '../probe/probe.js'
 import { loopbackBytes, memoryMB, totalCpuTimeMs } from '../processes/usage.js'
 import { CheckedCalls } from './checked-calls.js'
 
-/** Processor time, traffic and memory are given per peer. `cpu` is the sum for joining and for the good release. */
+/**
+ * The unit of each metric of the fleet benchmark. Processor time, traffic and memory are per peer. `cpu` is the sum of `join cpu` and
+ * `release cpu`.
+ */
 export const fleetUnits = {
   known: 's',
   code: 's',
@@ -38,14 +41,17 @@ export interface FleetInit {
   readonly progress: (text: string) => void
 }
 
-/** A smaller fleet has no kills and upgrades in default waves, so that the duration of its roll-out does not depend on chance. */
+/**
+ * The size from which the benchmark kills peers and uses a canary schedule. A smaller fleet has no kills and upgrades in default waves, so
+ * that the duration of its roll-out does not depend on chance.
+ */
 const largeFleetMin = 10
 const startedAtOnce = 4
 const lowPriority = 10
 const finePollMs = 50
 const patienceMs = 600_000
 
-/** Starts real peers, releases patches under calls and kills, and stops all peers again. */
+/** Starts real peers, and releases patches while a client calls them and some peers are killed. Then stops all peers. */
 export async function measureFleet(init: FleetInit): Promise<FleetSample> {
   const build = await buildOf(init.clone)
   const network = await build.createLocalNetwork({ classes: [build.fixture('store')] })
@@ -56,12 +62,15 @@ export async function measureFleet(init: FleetInit): Promise<FleetSample> {
   }
 }
 
-/** Follows the peers by the lines that they print. Asking all of them for their status would add to their processor time. */
+/**
+ * The real peers of one benchmark run. It tracks their progress through their log lines, because polling their status would add to their
+ * processor time.
+ */
 class Fleet {
   readonly #init: FleetInit & { readonly build: Build }
   readonly #network: LocalNetwork
   readonly #first: LocalPeer
-  /** When each phase began, by the name of the peer and the version. */
+  /** The start time of each upgrade phase, keyed by the peer's name and the version. */
   readonly #began = new Map<string, Map<Phase, number>>()
   readonly #usedByKilled: PeerUsage[] = []
 
@@ -121,7 +130,7 @@ class Fleet {
     for (let i = 1; i < count; i += startedAtOnce) {
       signal.throwIfAborted()
       progress(`${i} peers have started`)
-      // Start the next peers only when these serve. All join through the first peer, and too many at once would overload it.
+      // Start the next peers only when this batch serves calls. All join through the first peer, and too many at once would overload it.
       const newcomers = peers.slice(i, i + startedAtOnce)
       await Promise.all(newcomers.map(peer => this.#start(peer)))
       for (const peer of newcomers)
@@ -133,13 +142,16 @@ class Fleet {
     })
   }
 
-  /** Kills and restarts a tenth of the peers, spread over the first half of the roll-out. */
+  /**
+   * Releases a good patch, and waits until all peers have committed it. In a large fleet, it kills and restarts a tenth of the peers during
+   * the first half of the roll-out.
+   */
   async #releasePatch(): Promise<void> {
     const { peers } = this.#network
     const modules = [this.#init.build.fixture('store-patch')]
     const isLarge = peers.length >= largeFleetMin
     const schedule = isLarge ? 'canary:1%,10%,50%' : 'waves'
-    // On an overloaded machine, a replay of calls can find a good version slow.
+    // Turn off the replay of calls, because on an overloaded machine this health check can wrongly report a good version as slow.
     const health = isLarge ? 'replay:off' : undefined
     peers.slice(1).forEach(lowerPriority)
     await this.#network.upgrade(this.#first, { modules, schedule, stable: '2s', ...defined({ health }) })
@@ -157,19 +169,19 @@ class Fleet {
     await this.#until('the first peer knows of all commits', isComplete, finePollMs)
   }
 
-  /** Releases a patch that crashes, with the default schedule. Returns at how many peers it has run. */
+  /** Releases a patch that crashes, with the default schedule. Returns the number of peers that began to run it. */
   async #releaseBadPatch(): Promise<number> {
     const modules = [this.#init.build.fixture('store-bad-patch')]
     await this.#network.upgrade(this.#first, { modules, schedule: 'waves', stable: '1m' })
     await this.#untilAll('have paused or failed', async peer => {
       const progress = (await peer.status()).versions.find(({ version }) => version === 3)
-      // On a busy machine, the patch crashes before its trial begins.
+      // On a busy machine, the patch crashes before its trial begins. The phase is then `failed` instead of `rolledBack`.
       return progress?.phase === 'rolledBack' || progress?.phase === 'failed' || /paused/.test(progress?.reason ?? '')
     })
     return this.#network.peers.filter(peer => this.#phasesOf(peer, 3).has('preparing')).length
   }
 
-  /** A peer that restarts listens at its old address again, as it would on a server. */
+  /** Starts a peer, and records the phases that it logs. A restarted peer listens at its old address again, as it would on a server. */
   async #start(peer: LocalPeer): Promise<void> {
     await peer.start({
       env: createProbe(peer).env,
@@ -238,8 +250,8 @@ async function measureUsage(peer: LocalPeer): Promise<PeerUsage> {
 }
 
 /**
- * On its own machine, a peer would not share its processor with a busy fleet. Two kinds of peer need more than an equal share: one that
- * restarts, and the first, to which all others are connected. So the other peers get a lower priority.
+ * Lowers a peer's CPU priority, because the whole fleet shares one machine. This leaves more processor time for the peers that need it: a
+ * restarting peer, and the first peer, to which all others connect.
  */
 function lowerPriority({ pid }: LocalPeer): void {
   if (pid !== undefined) setPriority(pid, lowPriority)

@@ -1,6 +1,6 @@
-// A peer needs about 1 % of a core to stay connected, and its time limits assume that it gets much more when it has work. A fleet that
-// shares a few cores would measure only their overload. So a large fleet runs with all clocks slowed down, as if the machine had more
-// cores. The method is time dilation (Gupta et al., "To Infinity and Beyond: Time-Warped Network Emulation", NSDI 2006).
+// A peer needs about 1 % of a core to stay connected, and its timeouts assume that it gets much more when it has work. With many peers on a
+// few cores, the benchmark would measure only the machine's overload. So a large fleet runs with all clocks slowed down, as if the machine
+// had more cores. The method is time dilation (Gupta et al., "To Infinity and Beyond: Time-Warped Network Emulation", NSDI 2006).
 
 import { fork } from 'node:child_process'
 import { once } from 'node:events'
@@ -10,7 +10,7 @@ import type { FleetInit, FleetSample } from './fleet.js'
 /** A message from the process that runs the fleet. */
 export type FleetNews = { readonly progress: string } | { readonly sample: FleetSample } | { readonly failure: string }
 
-/** How many peers can share a core in real time, and how many share a core's worth of slowed time. */
+/** `realMax` is the most peers per core that run in real time. Above it, clocks are slowed until the load equals `slowed` peers per core. */
 const peersPerCore = { realMax: 20, slowed: 10 }
 
 /** Returns by what factor the clocks of a fleet must be slowed down. 1 stands for real time. */
@@ -36,7 +36,7 @@ export async function measureSlowedFleet({ signal, progress, ...fleet }: FleetIn
     last = news
     if ('progress' in news) progress(news.progress)
   })
-  // `faketime` passes no signal on, so a message stops the fleet.
+  // `faketime` does not forward signals to its child, so stop the fleet with an IPC message.
   const stop = (): void => void child.send('stop', () => undefined)
   signal.addEventListener('abort', stop)
   try {

@@ -6,7 +6,7 @@ import type { Suite } from '../suite.js'
 import { fleetUnits, measureFleet } from './fleet.js'
 import { measureSlowedFleet, slowdownFor } from './slow-clocks.js'
 
-/** The memory that a peer needs with its host, when half of the peers switch at once. */
+/** The memory that one peer and its host process need, when half of the peers upgrade at the same time. */
 const gigabytesPerPeer = 0.18
 
 export const fleetSuite: Suite = {

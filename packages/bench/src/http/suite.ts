@@ -17,7 +17,7 @@ interface Subject extends Destination {
   readonly cpuMs: () => number
 }
 
-/** V8 optimizes code after a number of calls, however long they take. */
+/** The warm-up is a number of requests and not a duration, because V8 optimizes code after a number of calls. */
 const warmUpRequests = 20_000
 const baselines = ['nginx']
 const withToken = 'Instar, scoped token'
@@ -80,7 +80,7 @@ async function scopedHeaders(network: LocalNetwork): Promise<string[]> {
   return [`Authorization: Bearer ${await network.createToken('bench', '--method', 'read', '--method', 'add')}`]
 }
 
-/** The requests go to the address at which one peer's program reaches that of another peer. Both peers count. */
+/** Starts two peers, to measure requests from one peer's program to the other's. The measured processor time includes both peers. */
 async function startMembers(network: LocalNetwork): Promise<Subject> {
   const [receiver, caller] = [await startPeer(network), await startPeer(network)]
   await receiver.peer.until('knows the caller', ({ peerCounts }) => peerCounts.admitted === 1)
@@ -90,7 +90,7 @@ async function startMembers(network: LocalNetwork): Promise<Subject> {
   return { name: betweenMembers, url, cpuMs: () => caller.cpuMs() + receiver.cpuMs() }
 }
 
-/** Includes ended children, so that the time does not fall when an idle host exits. */
+/** Returns the processor time of a process tree. It includes children that have exited, so that the total does not drop when an idle host exits. */
 function cpuOf(pid = 0): number {
   return process.platform === 'linux' ? totalCpuTimeMs(pid) : NaN
 }

@@ -6,7 +6,7 @@ import { join } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
 import { promisify } from 'node:util'
 
-/** A request that wrk repeats. */
+/** An HTTP request that the load generator wrk repeats, and the number of concurrent requests. */
 export interface RequestLoad {
   readonly verb: string
   readonly path: string
@@ -14,7 +14,7 @@ export interface RequestLoad {
   readonly inFlight: number
 }
 
-/** Where a load goes. */
+/** The URL to which the benchmark sends requests, and the headers that it adds. */
 export interface Destination {
   readonly url: string
   readonly headers?: readonly string[]
@@ -24,7 +24,7 @@ export interface Destination {
 const env = { ...process.env, PATH: `${process.env.PATH}:/usr/sbin` }
 const run = promisify(execFile)
 
-/** @throws Error if a program that the suite needs is missing */
+/** Checks that nginx, wrk and curl are installed. @throws Error if one of them is missing */
 export function assertTools(): void {
   const missing = ['nginx', 'wrk', 'curl'].filter(tool => spawnSync(tool, ['-h'], { env }).error !== undefined)
   if (missing.length > 0)

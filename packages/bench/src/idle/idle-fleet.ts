@@ -5,13 +5,16 @@ import type { LocalNetwork, LocalPeer } from '@instar/local-network'
 import { buildOf } from '../other-build.js'
 import type { SuiteContext } from '../suite.js'
 
-/** The time until all members show a peer as unreachable. `newcomer` counts from the moment at which a later peer serves. */
+/**
+ * Each metric is the time until all members show a stopped, killed or frozen peer as unreachable. `newcomer` is that time at a peer that
+ * joins after the stop, counted from when it serves.
+ */
 export const lossUnits = { stop: 's', newcomer: 's', kill: 's', freeze: 's' } as const
 
-/** A longer time is reported as this one. */
+/** The longest wait until a lost peer is shown as unreachable. A longer time is reported as this value. */
 const lossMsMax = 150_000
 const dayMs = 86_400_000
-/** The headers of IPv4 and TCP, with timestamps. */
+/** The size of the IPv4 and TCP headers of one packet, with TCP timestamps. */
 const headerBytes = 52
 
 /** Real peers of one build, which get no calls and no releases. */
@@ -24,7 +27,7 @@ export class IdleFleet {
     this.#context = context
   }
 
-  /** @param other - the folder of another clone, or undefined for this build */
+  /** Creates the fleet's network, without starting peers. @param other - the folder of another clone, or undefined for this build */
   static async create(other: string | undefined, context: SuiteContext): Promise<IdleFleet> {
     const build = await buildOf(other)
     return new IdleFleet(await build.createLocalNetwork({ classes: [build.fixture('store')] }), context)
@@ -42,7 +45,10 @@ export class IdleFleet {
     return this.#network.stop()
   }
 
-  /** Returns the megabytes that a peer sends in a day. Leaves out connections that open meanwhile, because a settled network has none. */
+  /**
+   * Returns the megabytes that an idle peer sends in a day. It ignores connections that open during the measurement, because a stable
+   * network opens none.
+   */
   async measureIdle(settleMs: number, spanMs: number) {
     const { signal, progress } = this.#context
     const { peers } = this.#network
@@ -56,7 +62,10 @@ export class IdleFleet {
     return { sent, connections: before.size / peers.length }
   }
 
-  /** Stops one peer, kills one and freezes one, each after the loss before it is known. */
+  /**
+   * Measures how soon members detect a lost peer. It stops one peer, kills a second and freezes a third, each after the previous loss has
+   * been detected.
+   */
   async measureLosses(): Promise<Record<keyof typeof lossUnits, number>> {
     const others = [...this.#network.peers]
     const [stopped, killed, frozen] = others.splice(-3) as [LocalPeer, LocalPeer, LocalPeer]
@@ -92,7 +101,7 @@ export class IdleFleet {
   }
 }
 
-/** Returns what each TCP socket of these peers has sent, with the headers of IP and TCP. Other traffic on the machine does not count. */
+/** Returns the bytes that each TCP socket of these peers has sent, with the headers of IP and TCP. Other traffic on the machine does not count. */
 function sentBySocket(peers: readonly LocalPeer[]): Map<string, number> {
   const pids = new Set(peers.map(({ pid }) => pid))
   const lines = execFileSync('ss', ['-tinpOH', 'state', 'established'], { encoding: 'utf8', maxBuffer: 2 ** 26 })

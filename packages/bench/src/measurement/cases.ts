@@ -10,7 +10,7 @@ interface Cases<Subject, Sample> extends Pick<Compared, 'caseOf'> {
   readonly measure: (subject: Subject, isWarmUp: boolean) => Sample | Promise<Sample>
 }
 
-/** Measures the subjects that `--only` selects in turns, and shows the progress. Returns the samples by the names of the subjects. */
+/** Measures the subjects that `--only` selects, in interleaved rounds, and shows the progress. Returns the samples, keyed by the subject's name. */
 export async function measureCases<Subject extends { readonly name: string }, Sample>(
   { only, signal, progress }: Omit<SuiteContext, 'report'>,
   { subjects, rounds, warmUps = 0, caseOf = name => name, measure }: Cases<Subject, Sample>

@@ -12,7 +12,7 @@ export interface DriveInit {
 }
 
 /**
- * Makes calls for `durationMs`. There are always `load.inFlight` open calls, because each answer triggers the next call.
+ * Makes calls for `durationMs`. There are always `load.inFlight` open calls, because each response triggers the next call.
  *
  * @throws Error if a call fails or returns a wrong number of bytes
  */

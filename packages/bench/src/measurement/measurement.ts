@@ -22,7 +22,7 @@ export interface Compared {
   readonly samples: ReadonlyMap<string, readonly Sample[]>
   readonly units: Readonly<Record<string, string>>
   readonly baselines?: readonly string[]
-  /** Default: a case has the name of its subject. */
+  /** Returns the name under which a subject's results are reported. Default: the subject's own name. */
   readonly caseOf?: (subject: string) => string
 }
 

@@ -1,6 +1,6 @@
 /**
- * Measures several subjects in turns: first A B C, then C B A, and so on. If the machine slowly becomes faster or slower, this affects all
- * subjects equally.
+ * Measures several subjects in interleaved rounds: first A B C, then C B A, and so on. If the machine slowly becomes faster or slower, this
+ * affects all subjects equally.
  *
  * @returns the results of each subject, in the order of the rounds
  */

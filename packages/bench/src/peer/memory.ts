@@ -7,7 +7,10 @@ import type { Rest } from './subjects.js'
 
 const patienceMs = 600_000
 
-/** Measures all processes of a peer except its program. The status and the program are polled meanwhile, as a monitor would. */
+/**
+ * Measures the memory of all processes of a peer, except the program that it runs. Meanwhile, it polls the status and the program, as a
+ * monitoring system would.
+ */
 export async function measureBesideProgram(build: Build, { restMs, signal }: Rest): Promise<{ memory: number }> {
   const network = await build.createLocalNetwork({ classes: [build.fixture('bench-program')] })
   try {
@@ -28,8 +31,9 @@ export async function measureBesideProgram(build: Build, { restMs, signal }: Res
 }
 
 /**
- * Measures the peer process, without its children, right after the fifth and the last of `count` releases of a program. The peer rests
- * first, and gets five requests a second throughout. `resident` includes Node's own code, and `anonymous` does not.
+ * Measures the memory of the peer process, without its children, right after the fifth and the last of `count` releases of a program. The
+ * first release comes after `restMs`, and the peer gets five requests a second throughout. `resident` includes Node's own code, and
+ * `anonymous` does not.
  */
 export async function measureAfterReleases(build: Build, count: number, { restMs, signal }: Rest) {
   const network = await build.createLocalNetwork({ classes: [build.fixture('bench-program')] })
@@ -43,7 +47,7 @@ export async function measureAfterReleases(build: Build, count: number, { restMs
     const failures: unknown[] = []
     calling = setInterval(() => void call().catch((thrown: unknown) => failures.push(thrown)), 200)
     await delay(restMs, undefined, { signal })
-    // Commands in this process make the releases follow each other closely, so that the peer is never idle.
+    // Run the release commands in this process, which is faster. The releases then follow each other closely, and the peer is never idle.
     process.env['INSTAR_SET_UP_IN_PROCESS'] = '1'
     const module = `${network.directory}/program.js`
     await cp(`${build.clone}/packages/bench/dist/http/program`, `${network.directory}/program`, { recursive: true })
@@ -60,7 +64,7 @@ export async function measureAfterReleases(build: Build, count: number, { restMs
     const last = residentMB(peer.pid ?? 0)
     return {
       ...last,
-      // The kernel may drop pages of Node's code at any time, which must not count as a saving.
+      // Count only the growth of anonymous memory. The kernel may evict pages of Node's code at any time, which must not count as a saving.
       'resident growth': (100 * (last.anonymous - fifth.anonymous)) / fifth.resident,
       'anonymous growth': 100 * (last.anonymous / fifth.anonymous - 1)
     }

@@ -18,7 +18,10 @@ type Life = Record<keyof typeof lifeUnits, number>
 export const bareNode = ['--eval', "console.log('ready'); process.stdin.resume()"]
 export const bareLibp2p = [fileURLToPath(new URL('./bare/main.js', import.meta.url))]
 
-/** Measures a Node program that prints a line when it is ready, and ends when its standard input closes. */
+/**
+ * Measures the start-up cost, idle cost and memory of a Node program. The program must print a line when it is ready, and exit when its
+ * standard input closes.
+ */
 export async function measureProgram(args: readonly string[], rest: Rest): Promise<Life> {
   const child = spawn(process.execPath, args, { stdio: ['pipe', 'pipe', 'inherit'] })
   const ended = once(child, 'exit')

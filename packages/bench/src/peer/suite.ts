@@ -34,14 +34,15 @@ export const peerSuite: Suite = {
       compare({ suite: 'peer', samples, units, baselines, caseOf }).forEach(report)
     }
 
-    // In the first 30 seconds after a start, V8 collects garbage a few times to shrink the heap. That is not the cost of resting.
+    // Wait 30 seconds before measuring. In that time after a start, V8 collects garbage a few times to shrink the heap, which must not
+    // count as idle cost.
     const rest = { restMs: quick ? 1000 : 30_000, signal }
     await measureGroup('process', lifeUnits, 3, [
       [baseline, () => measureProgram(bareNode, rest)],
       ['bare libp2p', () => measureProgram(bareLibp2p, rest)],
       ...eachBuild('peer with its host', build => measurePeer(build, rest))
     ])
-    // A program's host exits after an idle minute.
+    // Wait more than a minute before measuring, because the host process of a program exits after one idle minute.
     const longRest = { restMs: quick ? 1000 : 70_000, signal }
     const besideProgram = eachBuild('beside a program', build => measureBesideProgram(build, longRest))
     const releases = quick ? 2 : 80

@@ -1,5 +1,5 @@
-// Node loads this module into a real peer, before the peer's own code. It serves the requests of `Probe`. So every build is measured in the
-// same way, and no build needs counters for the benchmarks.
+// Node loads this module into a real peer, before the peer's own code. It serves the measurement requests of `Probe`. So every build is
+// measured in the same way, and no build needs counters for the benchmarks.
 
 import { subscribe } from 'node:diagnostics_channel'
 import { rmSync } from 'node:fs'
@@ -61,7 +61,10 @@ async function takeProfile(): Promise<object> {
   return profile
 }
 
-/** The peer's bundle does not export Yamux's class of streams. This function finds that class when the first stream gets a listener. */
+/**
+ * Patches Yamux's stream class to count the bytes of gossip. The peer's bundle does not export that class, so this function finds it when
+ * the first stream gets an event listener.
+ */
 function countGossip(): void {
   const targets: { addEventListener: EventTarget['addEventListener'] } = EventTarget.prototype
   const { addEventListener } = targets

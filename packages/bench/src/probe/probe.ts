@@ -8,7 +8,7 @@ export interface ProbeInit {
   readonly isProfiled?: boolean
 }
 
-/** What the peer's own process has used since its start. Its host does not count. */
+/** The resources that the peer's own process has used since its start. Its host process is not included. */
 export interface Usage {
   readonly cpuMs: number
   readonly receivedBytes: number
@@ -21,7 +21,7 @@ export interface Usage {
 
 /** Measures a real peer of any build from inside its process. */
 export class Probe {
-  /** The peer must start with these variables. */
+  /** The environment variables that load the probe. The peer must be started with them. */
   readonly env: Readonly<Record<string, string>>
   readonly #socketPath: string
 

@@ -1,7 +1,7 @@
 import { messageOf } from '@instar/core'
 import type { Answer } from './worker.js'
 
-/** Answers the requests of the parent process, and exits when the parent ends. This runs in a process that `Worker` has started. */
+/** Handles the requests of the parent process, and exits when the parent exits. This runs in a process that `Worker` has started. */
 export function answerParent<Request, Result>(handle: (request: Request) => Promise<Result>): void {
   // Ignore Ctrl-C, which the terminal sends to all its processes. The parent is responsible for stopping this process.
   process.on('SIGINT', () => undefined)

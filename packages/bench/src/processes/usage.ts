@@ -12,7 +12,7 @@ export function cpuTimeMs(pid: number): number | undefined {
   }
 }
 
-/** Like `cpuTimeMs`, but includes the children that have ended. Linux only. */
+/** Like `cpuTimeMs`, but includes the children that have exited. Linux only. */
 export function totalCpuTimeMs(pid: number): number {
   return sumOverTree(pid, each => timeMs(each, 11) + timeMs(each, 13))
 }
@@ -22,7 +22,7 @@ export function loopbackBytes(): number {
   return Number(/^\s*lo:\s*(\d+)/m.exec(readFileSync('/proc/net/dev', 'utf8'))?.[1])
 }
 
-/** Returns the milliseconds of processor time of all child processes that have ended. Linux only. */
+/** Returns the milliseconds of processor time of all child processes that have exited. Linux only. */
 export function endedChildrenMs(): number {
   return timeMs(process.pid, 13)
 }
@@ -53,10 +53,10 @@ function statusMB(pid: number): (field: string) => number {
 }
 
 /**
- * Watches the resident memory of a process and its children, and returns a function that ends the watch and gives the peak in MB. The
- * kernel remembers the peak of each process since the last look, so none is missed. The code of Node and the system's libraries counts once. Linux only.
- *
- * @param counts chooses the children by their command line, whose words end with a zero byte
+ * Watches the resident memory of a process and its children. Returns a function that stops watching and returns the peak in MB. The kernel
+ * records each process's peak between two samples, so no peak is missed. The code of Node and the system's libraries counts once. Linux
+ * only.
+ * @param isCounted selects the children by their command line, in which each argument ends with a zero byte
  */
 export function watchPeakMemory(pid: number, counts: (commandLine: string) => boolean): () => number {
   const lineOf = (each: number): string => readFileSync(`/proc/${each}/cmdline`, 'utf8')
@@ -66,7 +66,7 @@ export function watchPeakMemory(pid: number, counts: (commandLine: string) => bo
   }
   const ownLine = lineOf(pid)
   const ofChild = (each: number): number => {
-    // Until a new child has loaded its own program, it shows the memory of its parent.
+    // Skip a child that still has its parent's command line. Until it has loaded its own program, it shows the memory of its parent.
     const line = lineOf(each)
     if (line === ownLine || !counts(line)) return 0
     const { all, files } = peakOf(each)
@@ -81,7 +81,7 @@ export function watchPeakMemory(pid: number, counts: (commandLine: string) => bo
   }
   resetPeak()
   const timer = setInterval(() => {
-    // A run that has failed ends the process, but not the watch.
+    // The process may no longer exist, because a failed run terminates it without stopping this timer.
     if (existsSync(`/proc/${pid}/task`)) look()
   }, 50).unref()
   return () => {
@@ -91,7 +91,7 @@ export function watchPeakMemory(pid: number, counts: (commandLine: string) => bo
   }
 }
 
-/** Adds up a figure of a process and its children. Starts again if a child ends meanwhile. */
+/** Sums a measurement over a process and all its descendants. Retries if a child exits meanwhile. */
 function sumOverTree(pid: number, measure: (pid: number) => number, attempts = 1000): number {
   try {
     return treeOf(pid).reduce((sum, each) => sum + measure(each), 0)
@@ -101,7 +101,10 @@ function sumOverTree(pid: number, measure: (pid: number) => number, attempts = 1
   }
 }
 
-/** Finds the innermost descendant whose command line contains a text. A process in a sandbox does not know its own id. */
+/**
+ * Finds the innermost descendant process whose command line contains `text`. This search is needed because a sandboxed process cannot
+ * report its real process id.
+ */
 export function findInTree(pid: number, text: string): number | undefined {
   if (process.platform !== 'linux') return undefined
   return treeOf(pid).findLast(each => readFileSync(`/proc/${each}/cmdline`, 'utf8').includes(text))

@@ -3,7 +3,7 @@ import { once } from 'node:events'
 
 export type Answer<Result> = { readonly result: Result } | { readonly failure: string }
 
-/** Starts a process with a module that calls `answerParent`. The signal kills the process. */
+/** A child process that runs a module which calls `answerParent`. Aborting the signal kills the process. */
 export class Worker<Request extends object | string, Result> {
   readonly pid: number
   readonly #child: ChildProcess
@@ -18,7 +18,7 @@ export class Worker<Request extends object | string, Result> {
     })
   }
 
-  /** Sends a request and returns the answer. Only one request may be open. @throws Error if the request fails or the process ends */
+  /** Sends a request and returns the response. Only one request may be pending at a time. @throws Error if the request fails or the process exits */
   async ask(request: Request): Promise<Result> {
     this.#child.send(request)
     const [answer] = (await Promise.race([once(this.#child, 'message'), this.#ended])) as [Answer<Result>]

@@ -7,7 +7,7 @@ import { fixture } from '../fixture.js'
  * - `chain` has eight simulation objects that pass calls on.
  * - `derived` has one simulation object that converts records.
  * - `twin` keeps a second complete state for another version, and runs every command on both states.
- * - `disk` writes every command to the disk before it answers. The other kinds do not wait for the disk.
+ * - `disk` writes every command to the disk before it responds. The other kinds do not wait for the disk.
  * - `relayed` is called through a second peer. The measured processor time leaves out that relay.
  * - `unsandboxed` is like `chain`, but has no sandbox.
  */
@@ -28,7 +28,10 @@ const kinds: Readonly<Record<PeerKind, { durability: 'os' | 'disk'; upgrade?: st
   relayed: { durability: 'os', upgrades: 0 }
 }
 
-/** Starts single-peer networks. The object serves version 1, and a call to version n passes through n − 1 simulation objects. */
+/**
+ * Starts and caches one network for each kind of measured peer. The peer runs version 1, so a call to version n passes through n − 1
+ * simulation objects.
+ */
 export class InstarPeers {
   readonly #signal: AbortSignal
   readonly #progress: (text: string) => void
@@ -72,14 +75,15 @@ export class InstarPeers {
 
   async #introduce(network: LocalNetwork, peer: LocalPeer, module: string, version: number): Promise<void> {
     this.#signal.throwIfAborted()
-    // This upgrade waits for an approval that never comes. So the peer keeps answering the new version's calls through simulation objects.
+    // This upgrade waits for an approval that never comes. So the peer keeps serving the new version's calls through simulation objects.
     await network.upgrade(peer, { modules: [module], schedule: 'manual' })
     await peer.until(`serves version ${version}`, ({ served }) => served?.[1] === version)
   }
 }
 
 async function startBehindRelay(network: LocalNetwork): Promise<StartedPeer> {
-  // An announced name makes a peer a relay. The client uses the relay's real port, which is known only after the start.
+  // `--announce` with a DNS name makes a peer act as a relay. Its port is a placeholder: the client uses the relay's real port, which is
+  // known only after the start.
   const [relay, peer] = [network.addPeer('relay'), network.addPeer('relayed')]
   await relay.start({ words: ['--announce', '/dns4/localhost/tcp/1', '--set', 'relay.mbits=100000'] })
   await peer.start()

@@ -18,7 +18,7 @@ const runsDefault = 5
 const durationMs = { full: 1_000, quick: 200 }
 /** Number of unmeasured runs of each load, in which the connections reach full speed. */
 const warmUps = 1
-/** V8 optimizes code after a number of calls, not after a time. So a slow subject needs longer: grpc-js takes about ten seconds. */
+/** The number of warm-up calls. V8 optimizes code after a number of calls, so a slow subject warms up longer: grpc-js takes about ten seconds. */
 const callsUntilOptimized = { full: 60_000, quick: 5_000 }
 
 /**
@@ -47,7 +47,7 @@ export const rpcSuite: Suite = {
       for (const load of loads) {
         const wantedOf = (started?: Subjects) => started?.all.filter(({ name }) => wanted(load, name)) ?? []
         const caseOf = (subject: string): string => caseName(load, subject)
-        // `wantedOf` has applied `--only` already, before the subjects of the other build got their longer names.
+        // Do not apply `--only` again. `wantedOf` has already applied it, before the subjects of the other build got a suffix in their names.
         const samples = await measureCases(
           { ...context, only: undefined },
           {

@@ -1,5 +1,5 @@
-// A peer that was installed by hand from a server archive fetches its first update of Instar. Each build gets an update whose code
-// differs from its own in the same way, and which has the same Node.
+// Measures the download of a peer's first update of Instar, after the peer was installed by hand from a server archive. For each build, the
+// update has the same Node, and the same amount of changed code.
 
 import { execFileSync } from 'node:child_process'
 import { cpSync, globSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
@@ -12,7 +12,7 @@ import { buildOf, ofOtherBuild, ownClone } from '../other-build.js'
 import type { SuiteContext } from '../suite.js'
 import { Lines } from './lines.js'
 
-/** A clone, and its unpacked archive. */
+/** A clone of Instar, and the folder in which its server archive is unpacked. */
 interface Build {
   readonly subject: string
   readonly clone: string
@@ -20,12 +20,15 @@ interface Build {
 }
 
 const [nextRelease, otherRelease] = ['first update, next release', 'first update, to the other build']
-/** The next release changes one in so many of Instar's modules. */
+/** The emulated next release changes every n-th module of Instar. */
 const editEvery = 10
-/** A number that peers of this build and of its predecessor both take. */
+/** The version number of the update. Peers of this build and of the previous release both accept it. */
 const nextNumber = instarVersion.replace(/\d+$/, patch => String(Number(patch) + 1))
 
-/** Measures the bytes of a first update: to a next release, and with `--against` also from each build to the code of the other one. */
+/**
+ * Measures the bytes that a newly installed peer downloads for its first update of Instar. It measures an emulated next release, and with
+ * `--against` also an update from each build to the other one.
+ */
 export async function measureFirstUpdate(context: SuiteContext): Promise<void> {
   const { only, against, runs = 1, signal, report, progress } = context
   const names = [nextRelease, ...(against === undefined ? [] : [otherRelease])]
@@ -68,7 +71,10 @@ function install(subject: string, clone: string, scratch: string): Build {
   return { subject, clone, installed: join(folder, 'instar') }
 }
 
-/** Writes the files of a build under a later number. With `isEdited`, it changes modules and bundles them again, as a release does. */
+/**
+ * Creates an update by copying a build's files and raising their version number. With `isEdited`, it also changes modules and bundles them
+ * again, as a real release does.
+ */
 function writeUpdate(folder: string, { clone, installed }: Build, isEdited: boolean): void {
   rmSync(folder, { recursive: true, force: true })
   execFileSync('cp', ['-a', installed, folder])

@@ -2,15 +2,15 @@ import { execFileSync, spawn, type ChildProcess } from 'node:child_process'
 import { once } from 'node:events'
 import { readFileSync } from 'node:fs'
 
-/** A network namespace with one line to the other machines. */
+/** An emulated machine: a Linux network namespace with one link to the other machines. */
 export interface Machine {
-  /** The command that runs a peer on this machine. */
+  /** The command prefix that runs a peer inside this namespace. */
   readonly enter: readonly string[]
-  /** The bytes on its line so far, with all headers. */
+  /** Returns the bytes that have crossed this machine's link so far, including all headers. */
   traffic(): { readonly received: number; readonly sent: number }
 }
 
-/** Network namespaces on one bridge, with no link to this machine's own network. They need root. */
+/** Linux network namespaces that share one bridge, and have no link to this machine's own network. Creating them needs root. */
 export class Lines {
   readonly #holders: ChildProcess[] = []
   #bridge: number | undefined

@@ -24,7 +24,7 @@ interface Load {
   readonly pace: number
 }
 
-/** The events that `--only` selects for a subject, and whether it selects the restart. */
+/** Which measurements `--only` selects for a subject: the events of the upgrade, and the restart. */
 interface Wanted {
   readonly events: ReadonlySet<Event>
   readonly restart: boolean
@@ -81,17 +81,17 @@ async function measureLoad(context: SuiteContext, rounds: number, all: readonly 
   report({ suite: 'switch', case: restartCase, metric: 'pause', unit: 'ms', value, baseline: null, ratio: null })
 }
 
-/** Takes a peer through an upgrade, but only as far as the wanted events need. */
+/** Takes a peer through an upgrade, but only as far as is needed to measure the selected events. */
 async function runEvents(peer: StorePeer, { shape, events, restart }: Subject & Wanted, { pace }: Load): Promise<Run> {
   const run: Run = {}
   const wants = (...some: Event[]): boolean => restart || some.some(event => events.has(event))
-  // Without a fixed pace, `kept` needs the rate of calls at rest.
+  // Without a fixed call rate, the metric `kept` needs a baseline: the call rate while no upgrade runs.
   if (events.has('nothing') || pace === Infinity) run.nothing = await peer.rest()
   if (!wants('introduction', 'building', 'upgrade', 'rolling back')) return run
   const introduction = await peer.introduce(shape)
   run.introduction = introduction.whole
   run.building = introduction.building
-  // A twin is built at the introduction, and a transform by entries just before the upgrade.
+  // The new state is built at different times: for `twin` when the version is introduced, and for `entries` just before the upgrade.
   if (wants('upgrade', 'rolling back') || (shape === 'entries' && wants('building'))) {
     const upgrade = await peer.upgrade()
     run.upgrade = upgrade.whole

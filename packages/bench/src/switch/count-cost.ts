@@ -13,7 +13,10 @@ import { longestGap } from './program-pause.js'
 const units = { 'counter cpu': 'ms', 'peer cpu': 'ms', rehearsal: 'ms', 'predicted pause': 'ms', pause: 'ms' }
 const waitMs = 600_000
 
-/** Measures a whole rehearsal, which counts a table of eight columns twice, and then the pause of the switch. It runs only with `--only`. */
+/**
+ * Measures a complete rehearsal, which counts the rows of an eight-column table twice, and then the pause of the switch. It runs only with
+ * `--only`.
+ */
 export async function measureCountCosts(context: SuiteContext, rounds: number): Promise<void> {
   const subjects = context.only === undefined ? [] : await inEachBuild('count', context.against)
   for (const rows of [10, context.quick ? 50_000 : 1_000_000]) {
@@ -43,7 +46,7 @@ async function rehearse(build: Build, rows: number) {
       sampleCounters(peer.pid ?? 0, rehearsing)
     ])
     const cpu = { 'counter cpu': counterMs, 'peer cpu': totalCpuTimeMs(peer.pid ?? 0) - beforeMs }
-    // An older build has no count.
+    // An older build of Instar does not count rows, so `count` may be missing.
     if (count !== undefined && (count.counted.rows !== rows || count.gaps.length > 0))
       throw new Error(`the count is incomplete: ${JSON.stringify(count)}`)
     const pause = await longestGap(peer.httpUrl, async () => {
@@ -57,7 +60,10 @@ async function rehearse(build: Build, rows: number) {
   }
 }
 
-/** Returns the processor time of the peer's counters during `work`. The time of an ended sandbox is not added to its peer. */
+/**
+ * Returns the processor time of the peer's row-counting processes during `work`. It samples them while they run, because the time of an
+ * exited sandbox is not added to its peer.
+ */
 async function sampleCounters(peer: number, work: Promise<unknown>): Promise<number> {
   const timesMs = new Map<number, number>()
   const timer = setInterval(() => {
@@ -65,7 +71,7 @@ async function sampleCounters(peer: number, work: Promise<unknown>): Promise<num
       const pid = findInTree(peer, 'counter.mjs')
       if (pid !== undefined) timesMs.set(pid, cpuTimeMs(pid) ?? timesMs.get(pid) ?? 0)
     } catch {
-      // A process has ended during the search.
+      // Ignore the error: a process has exited during the search.
     }
   }, 20)
   await work.finally(() => clearInterval(timer))

@@ -9,7 +9,7 @@ import { inEachBuild, type Build } from '../other-build.js'
 import { watchPeakMemory } from '../processes/usage.js'
 import type { SuiteContext } from '../suite.js'
 
-/** Packs `sleep`, and folders with 50 random files each. */
+/** Returns a shell script that builds a container image. The image holds `sleep`, and folders with 50 random files each. */
 const makeImage = (files: number, fileBytes: number): string => `mkdir -p image/app; cd image; touch oci-layout
   for i in $(seq ${files / 50}); do to=app/node_modules/package-$i/lib; mkdir -p $to
     head -c ${50 * fileBytes} /dev/urandom | split -b ${fileBytes} - $to/source-file-; done
@@ -17,7 +17,7 @@ const makeImage = (files: number, fileBytes: number): string => `mkdir -p image/
   printf '{"os":"linux","architecture":"${process.arch.replace('x64', 'amd64')}","rootfs":{"diff_ids":["sha256:%.64s"]}}' "$(sha256sum layer.tar)" > config.json
   echo '[{"Config":"config.json","Layers":["layer.tar"]}]' > manifest.json`
 
-/** Measures the peak memory for images of 200 MB and 4 GB. It needs GNU time and 20 GB of disk, so it runs only with `--only`. */
+/** Measures the peak memory for releasing container images of 200 MB and 4 GB. It needs GNU time and 20 GB of disk, so it runs only with `--only`. */
 export async function measureImageMemory(context: SuiteContext, rounds: number): Promise<void> {
   const subjects = (context.only === undefined ? [] : await inEachBuild('image memory', undefined)).flatMap(each =>
     [7500, 150_000].map(files => ({ ...each, files, name: `${each.name}: ${files} files` }))

@@ -9,7 +9,7 @@ interface Seen {
   readonly rate: number
 }
 
-/** A point in time, with the cumulative counts of answers and errors. */
+/** A point in time, with the cumulative counts of responses and errors. */
 export interface Mark {
   readonly atMs: number
   readonly answered: number
@@ -21,7 +21,7 @@ const inFlight = 64
 /** Maximum number of calls in flight. The limit is high so that calls are still sent on schedule while the peer pauses. */
 const waitingMax = 200_000
 
-/** Makes `pace` calls per second without waiting for earlier answers. If `pace` is `Infinity`, keeps 64 calls in flight. */
+/** Makes `pace` calls per second without waiting for earlier responses. If `pace` is `Infinity`, keeps 64 calls in flight. */
 export class PacedCaller {
   readonly #call: (i: number) => Promise<unknown>
   readonly #latencies: number[] = []

@@ -15,7 +15,7 @@ interface Subject {
 
 const caseOf = (name: string): string => `program without data, 3 s to start: ${name}`
 
-/** Compares the upgrade of a program with and without an overlap. */
+/** Compares the pause of a program's upgrade with and without an overlap, in which the new release starts before the old one stops. */
 export async function measureOverlap(context: SuiteContext, rounds: number): Promise<void> {
   const { against, signal, report } = context
   const subjects: Subject[] = [
@@ -43,8 +43,8 @@ async function upgrade({ build, next }: Subject, signal: AbortSignal) {
 }
 
 /**
- * Sends one POST after the other, which the peer may not repeat. The measurement begins with the approval, and ends a second after the first
- * answer of release 2, so it includes the stop of release 1. `pause` is the longest time between two answers.
+ * Sends POST requests sequentially, which the peer is not allowed to retry. The measurement begins with the approval, and ends a second
+ * after the first response of release 2, so it includes the stop of release 1. `pause` is the longest time between two responses.
  */
 async function callThrough(url: string, approve: () => Promise<unknown>, signal: AbortSignal) {
   const call = (): Promise<string | undefined> =>

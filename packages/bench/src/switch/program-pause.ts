@@ -16,7 +16,7 @@ import type { SuiteContext } from '../suite.js'
 
 const hourMs = 3_600_000
 
-/** Compares the pause of a program's upgrade with a restart by hand. The pause is the longest time between two successful answers. */
+/** Compares the pause of a program's upgrade with a manual restart. The pause is the longest time between two successful responses. */
 export async function measureProgramPauses(context: SuiteContext, rounds: number): Promise<void> {
   const { quick, against, signal, report } = context
   const subjects = [{ name: 'restart by hand', build: undefined }, ...(await inEachBuild('upgrade', against))]
@@ -46,7 +46,7 @@ export async function measureProgramPauses(context: SuiteContext, rounds: number
   }
 }
 
-/** Writes folders with 100 files each, or with a share of that number. */
+/** Writes folders of random files. Each folder gets `100 * share` files. */
 export async function fillFiles(data: string, share: number, folders = 410, bytes = 50_000): Promise<void> {
   for (let folder = 0; folder < folders; folder++) {
     await mkdir(`${data}/${folder}`)
@@ -54,7 +54,7 @@ export async function fillFiles(data: string, share: number, folders = 410, byte
   }
 }
 
-/** Writes a database with this share of 1 GB. */
+/** Writes an SQLite database with `share` gigabytes of random data. */
 export function fillDatabase(data: string, share: number): void {
   const db = new DatabaseSync(join(data, 'rows.db'))
   db.exec(`CREATE TABLE rows AS WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT ${250_000 * share})
@@ -101,20 +101,23 @@ async function upgrade(build: Build, adopt: string, signal: AbortSignal): Promis
   }
 }
 
-/** Calls the program without a break from shortly before `event` until the first answer after it. Returns milliseconds. */
+/**
+ * Calls the program continuously, from shortly before `event` until the first response after it. Returns the longest time between two
+ * successful responses, in milliseconds.
+ */
 export async function longestGap(url: string, event: () => Promise<unknown>): Promise<number> {
   const ended = new AbortController()
   const happening = wait(3000)
     .then(event)
     .finally(() => ended.abort(performance.now()))
-  // The error is thrown below, after the calls have ended.
+  // Avoid an unhandled rejection. The loop below awaits `happening`, and throws its error then.
   happening.catch(() => undefined)
   let longestMs = 0
   for (let lastMs = Infinity; ;) {
     await wait(1)
     const isLast = ended.signal.aborted
     if (isLast) await happening
-    // A failed call only makes the gap longer.
+    // A failed call is not an error. It only makes the measured outage longer.
     if (
       (await fetch(`${url}/touch`)
         .then(answer => answer.text())

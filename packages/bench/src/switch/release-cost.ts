@@ -19,7 +19,10 @@ const units = {
   'disk set aside': 'MB'
 }
 
-/** Measures the time and the disk that data adds to a release, with its rehearsal. It needs 12 GB, so it runs only with `--only`. */
+/**
+ * Measures the time and disk space that a program's data adds to a release, including its rehearsal. It needs 12 GB, so it runs only with
+ * `--only`.
+ */
 export async function measureReleaseCosts(context: SuiteContext, rounds: number): Promise<void> {
   const subjects = context.only === undefined ? [] : await inEachBuild('cost', context.against)
   const share = context.quick ? 0.05 : 1
@@ -57,7 +60,7 @@ async function release(build: Build, fill: (data: string) => unknown) {
     const [first, , later] = [await upgrade(2, '0s'), await upgrade(3, '0s'), await upgrade(4, '1h')]
     const pause = await longestGap(peer.httpUrl, () => peer.control.rollBack(4).then(() => runs(3)))
     await peer.until('has set the data aside', ({ setAside }) => setAside !== undefined)
-    // `du` counts a shared file only for the first folder.
+    // `du` counts a hard-linked file only for the first folder. So the second figure is the extra space that `aside` needs.
     const used = execFileSync('du', ['-s', '-B1000000', 'files', 'aside'], { cwd: join(peer.dataDirectory, 'state') })
     return {
       'cp -a': copied.ms,
@@ -74,7 +77,7 @@ async function release(build: Build, fill: (data: string) => unknown) {
   }
 }
 
-/** No other program should write to the disk meanwhile. */
+/** Measures the duration of `work`, and its peak and final disk use. It reads the disk's free space, so no other program should write meanwhile. */
 async function costOf(work: () => unknown) {
   execFileSync('sync')
   const freeMB = (): number => (statfsSync(tmpdir()).bavail * statfsSync(tmpdir()).bsize) / 1e6

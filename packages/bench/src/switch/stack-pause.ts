@@ -10,7 +10,7 @@ import { longestGap } from './program-pause.js'
 
 const caseOf = (name: string): string => `stack of two images: ${name}`
 
-/** Packs this Node.js as `docker save` would. */
+/** A shell script that packs this Node.js binary as a container image, in the format of `docker save`. */
 const makeImage = `tar -chf layer.tar "$0" $(ldd "$0" | grep -o '/[^ ]*')
   printf '{"os":"linux","architecture":"%s","rootfs":{"diff_ids":["sha256:%.64s"]}}' $1 "$(sha256sum layer.tar)" > config.json
   echo '[{"Config":"config.json","Layers":["layer.tar"]}]' > manifest.json; tar -cf node.tar layer.tar *.json`
@@ -27,7 +27,10 @@ const services = {
   web: { ...server(80), ports: ['80'], depends_on: ['db'] }
 }
 
-/** Measures the pause of a compose file. It needs Docker Compose and all that images need, so it runs only with `--only`. */
+/**
+ * Measures the pause while a peer upgrades the services of a compose file. It needs Docker Compose and support for container images, so it
+ * runs only with `--only`.
+ */
 export async function measureStackPause(context: SuiteContext, rounds: number): Promise<void> {
   const subjects = context.only === undefined ? [] : await inEachBuild('upgrade', context.against)
   const samples = await measureCases(context, { subjects, rounds, caseOf, measure: each => upgrade(each.build) })

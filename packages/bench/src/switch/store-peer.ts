@@ -98,7 +98,7 @@ export class StorePeer {
     return { ...whole, kept: 1 }
   }
 
-  /** Publishes version 2, and measures until the peer answers version 2 calls through a simulation object. */
+  /** Publishes version 2, and measures until the peer serves version 2 calls through a simulation object. */
   introduce(shape: Shape): Promise<EventSample> {
     return this.#measure(() => introduce(this.#network, this.#peer, shape))
   }

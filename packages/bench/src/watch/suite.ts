@@ -23,7 +23,7 @@ const distinctCount = 5000
 const textBytes = 100
 const plainName = 'plain Node'
 const noneName = 'no subscriptions'
-/** V8 optimizes code after a number of calls, however long they take. */
+/** The warm-up is a number of commands and not a duration, because V8 optimizes code after a number of calls. */
 const warmUpCommands = { full: 30_000, quick: 3000 }
 
 const cases = {
@@ -95,7 +95,7 @@ async function measureCommands(context: CaseContext): Promise<void> {
     warmUps: 1,
     async measure({ pid, writeUnwatched }, isWarmUp) {
       const echo = (bytes: Uint8Array) => writeUnwatched().then(() => bytes)
-      // A whole second includes the peer's periodic work for its subscriptions.
+      // Measure a full second, so that the sample includes the peer's periodic work for its subscriptions.
       const run = () =>
         drive({ echo, load: { bytes: 0, inFlight: 64 }, durationMs: 1000, now: () => performance.now() })
       for (let made = 0; isWarmUp && made < warmUpCommands[quick ? 'quick' : 'full']; made += (await run()).calls)
@@ -114,7 +114,7 @@ async function measureIdle(context: CaseContext): Promise<void> {
   const subjects = await startPair(context)
   const seconds = quick ? 15 : 60
   context.progress(`idle: waiting for ${2 * seconds} s`)
-  // After a start, V8 collects garbage a few times to shrink the heap.
+  // Wait before measuring, because after a start V8 collects garbage a few times to shrink the heap.
   await sleep(seconds * 1000, undefined, { signal })
   const measured = subjects.map(async ({ name, pid }) => {
     const beforeMs = totalCpuTimeMs(pid)
@@ -134,7 +134,10 @@ async function startPair(context: CaseContext) {
   ]
 }
 
-/** The subscribers watch the even rooms, and the commands write the odd rooms. So each written key lies between watched ones. */
+/**
+ * Starts a peer with `count` subscriptions. The subscribers watch the even rooms, and the measured commands write the odd rooms. So each
+ * written key lies between two watched keys.
+ */
 async function startWatchedPeer(context: CaseContext, count: number) {
   const { pid, url, id, network } = await startPeer(context)
   const client = await connect({ ticket: await network.clientTicket() })
@@ -151,7 +154,7 @@ async function startWatchedPeer(context: CaseContext, count: number) {
   return {
     pid,
     writeUnwatched: () => object.put(2 * (writes++ % distinctCount) + 1, text),
-    /** Proves that all subscriptions were open during the measurement. */
+    /** Writes all watched rooms and waits for their events, which proves that all subscriptions were open during the measurement. */
     assertWatching: () => subscribers.expectEvent(text, writeWatched)
   }
 }

@@ -42,10 +42,10 @@ const numberFamilies: Readonly<Record<string, Family<number>>> = {
 }
 
 const zones = ['America/Los_Angeles', 'Pacific/Kiritimati', 'Europe/Berlin', 'America/St_Johns']
-/** These numbers have up to 14 digits. A sum of 160, the most steps of a history, is still exact. */
+/** These numbers have up to 14 digits. A history has at most 160 steps, and the sum of 160 such numbers is still an exact integer. */
 const hugeNumbers = [10 ** 10, 1_767_225_600_123, 2 ** 45 + 1, -(2 ** 31) - 1]
 
-/** Values that real callers send every day. They get histories of their own, in which no other edge case hides them. */
+/** Values that real callers often send. They are tested in separate histories, so that other edge cases cannot mask their failures. */
 const everydayFamilies: ReadonlyArray<readonly [Family<string>, Family<number>]> = [
   [text => [text === text.toUpperCase() ? text.toLowerCase() : text.toUpperCase()], () => hugeNumbers],
   [() => zones, number => [number]]
@@ -68,7 +68,10 @@ export function createEdgeCases(turn: number, limits: Limits, random: Random): E
   )
 }
 
-/** Like {@link createEdgeCases}, with names in both cases, very large numbers, or the names of time zones. */
+/**
+ * Like {@link createEdgeCases}, but for values that real callers often send: names in upper and lower case, very large numbers, and names
+ * of time zones.
+ */
 export function createEverydayCases(turn: number, limits: Limits, random: Random): EdgeCases {
   return fromFamilies(inTurn(everydayFamilies, turn), limits, random)
 }

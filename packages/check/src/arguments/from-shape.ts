@@ -8,7 +8,7 @@ const samples: Readonly<Record<string, readonly unknown[]>> = {
   Uint8Array: [Uint8Array.of(1), Uint8Array.of(2, 3)]
 }
 
-/** The formats of JSON Schema, by the words with which the libraries name them. The first match counts. */
+/** Maps the names of the validator libraries' string rules to JSON Schema formats. The first match wins. */
 const formats = [
   [/datetime|timestamp/, 'date-time'],
   [/date/, 'date'],
@@ -18,8 +18,8 @@ const formats = [
 ] as const
 
 /**
- * Describes a validator that gives no JSON schema itself. The result only serves to generate values: it lacks some constraints, and a
- * recursive type becomes a cycle.
+ * Builds a JSON schema for a validator that does not provide one. Use it only to generate values: it lacks some constraints, and a
+ * recursive type becomes a cyclic object.
  */
 export function toJsonSchema(shape: Shape, known = new Map<Shape, JsonSchema>()): JsonSchema {
   const found = known.get(shape)
@@ -48,7 +48,7 @@ function describeShape(shape: Shape, describe: (nested: Shape) => JsonSchema): J
       return { type: 'string', minLength: min, maxLength: max, format, pattern }
     }
     case 'union': {
-      // The surrounding object or list leaves out an optional value.
+      // Drop `undefined` from the union, because the enclosing object or list already omits optional values.
       const options = listOptions(shape).filter(each => each.kind !== 'literal' || !isOptional(each))
       return options.length === 1 ? describeShape(options[0] as Shape, describe) : { anyOf: options.map(describe) }
     }

@@ -39,7 +39,10 @@ export function poolsOf(lineage: Lineage, given: ArgumentsByMethod, seed: number
   return pools
 }
 
-/** Adds converted calls of the previous version. A future simulation object may refuse almost all other calls. */
+/**
+ * Adds calls of the previous version, converted to this version. Without them, a future simulation object might refuse almost all generated
+ * calls.
+ */
 function withOldCalls(pool: MethodPool, step: DerivedStep | undefined, previous: readonly MethodPool[]): MethodPool {
   const { version, method, calls, accepts } = pool
   const pair = step?.derivation.methods.find(each => each.new === method)
@@ -48,14 +51,17 @@ function withOldCalls(pool: MethodPool, step: DerivedStep | undefined, previous:
     try {
       return [{ version, method, args: pair?.args.up(args) as Arguments }]
     } catch {
-      // A history reports this error together with its call.
+      // Skip a call that cannot be converted. A history runs into the same error later, and reports it together with its call.
       return []
     }
   })
   return { ...pool, calls: [...calls, ...converted.filter(({ args }) => accepts(args))] }
 }
 
-/** Returns the functions of `defineCalls` for a version: its own, and the earlier ones for methods whose arguments have not changed. */
+/**
+ * Collects the `arguments` or `assume` functions of `defineCalls` for a version. The version inherits those of earlier versions for methods
+ * whose argument types have not changed.
+ */
 function inherit<T>(lineage: Lineage, version: number, field: 'arguments' | 'assume'): Record<string, T | undefined> {
   const contract = contractOf(lineage, version)
   const inherited: Record<string, T> = {}
@@ -90,8 +96,7 @@ function poolOf(lineage: Lineage, version: number, given: ArgumentsByMethod, see
   const queries: MethodPool[] = []
   for (const [method, declared] of Object.entries(contract.methods)) {
     const arbitrary = generators.get(method)
-    // Skip flows (multi-step methods): they are not atomic, so their answers cannot be predicted (§9). The commands that flows use are
-    // still checked.
+    // Skip flows (multi-step methods): they are not atomic, so their results cannot be predicted (§9). The commands that flows use are still checked.
     if (arbitrary === undefined) continue
     const assumptions = [assumed[method], asNew?.assume?.new?.[method], asOld?.assume?.old?.[method]] as ReadonlyArray<
       Accepts | undefined

@@ -46,12 +46,12 @@ export class CoverageRecorder {
     this.#open.set(idOf('ownFault', subject), { kind: 'ownFault', subject, example: `${nameOf(call)}: ${message}` })
   }
 
-  /** Records that a call has succeeded in a network. */
+  /** Records that a call has succeeded in a history with several nodes. */
   ranInNetwork(call: Omit<Call, 'args'>): void {
     for (const kind of ['flow', 'neverSucceeded'] as const) this.#note(kind, this.#subjectOf(call), true)
   }
 
-  /** Records whether a part of the network's specification has run to its end. */
+  /** Records whether a part of `defineNetwork`, such as an action or `atRest`, has run to completion. */
   reached(part: string, isReached: boolean): void {
     this.#note('neverFinished', part, isReached)
   }
@@ -61,12 +61,15 @@ export class CoverageRecorder {
     this.#note('neverChanged', this.#subjectOf(call), true)
   }
 
-  /** Records which names in `stored` have matched an entry. */
+  /** Records which names in the `stored` option of a derived upgrade have matched an entry of the state. */
   matched({ version, derivation }: DerivedStep, names: ReadonlySet<string>): void {
     for (const name of derivation.stored) this.#note('neverStored', `"${name}" of version ${version}`, names.has(name))
   }
 
-  /** Records whether the simulation object of a derived upgrade has served a call that it does not refuse by declaration. */
+  /**
+   * Records whether the simulation object of a derived upgrade has served or refused a call. Methods that the upgrade declares as
+   * disallowed are skipped.
+   */
   simulated(call: Call, answer: Answer, current: number): void {
     const [called, running] = [revisionOf(this.#lineage, call.version), revisionOf(this.#lineage, current)]
     const step = this.#lineage.derived.get(Math.max(called, running))
@@ -80,7 +83,7 @@ export class CoverageRecorder {
   answered(call: Call, answer: Answer): void {
     const subject = this.#subjectOf(call)
     if (needsPeer(answer)) {
-      // Other arguments would not help this query, so report only that it needs a network.
+      // This query calls another peer, so other arguments would not make it succeed. Report only that it needs a network.
       this.#note('neverSucceeded', subject, true)
       return this.#note('flow', subject, false)
     }

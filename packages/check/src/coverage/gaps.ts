@@ -7,10 +7,10 @@ export interface CheckGap {
    * - `neverStored`: the name in `stored` of a derived upgrade matched no entry
    * - `alwaysRefused`: the method of a derived simulation object refused every call
    * - `ownFault`: some calls were skipped, because they make an earlier class break its contract even without an upgrade
-   * - `sameAnswer`: the query always gave the same answer
+   * - `sameAnswer`: the query always returned the same result
    * - `shortList`: the list never had more than one entry
    * - `onlyGrows`: commands added to this part of the state, and never removed anything
-   * - `flow`: the method is a flow or asks another peer, and has never succeeded in a network
+   * - `flow`: the method is a flow or calls another peer, and has never succeeded in a network
    * - `neverFinished`: an action of the network always failed, or the network never came to rest
    */
   readonly kind:

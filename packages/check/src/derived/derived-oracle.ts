@@ -1,12 +1,14 @@
-// Predicts answers across derived upgrades and extensions, which have no specification.
+// Predicts responses across derived upgrades and extensions, which have no specification.
 //
 // Such versions share one stored state. After each step, the oracle converts the real state to each served version, and gives it to that
-// version's class. The classes know nothing of the converters, so a wrong converter makes them disagree with the simulation objects.
+// version's class. The classes do not use the converters, so a wrong converter makes their responses differ from those of the simulation
+// objects.
 //
-// - An old class keeps its own state while only its callers write. So it also judges the transform and its reverse.
-// - An old class cannot judge data that only the new contract can write. Such a command ends the predictions across its upgrade.
-// - A new class may fill in fields for which a future simulation object has only a default. So these answers are compared after `down`.
-//   Likewise, old answers are compared after `up` if the author drops old data on purpose.
+// - An old class keeps its own state as long as only old callers write. So its responses also verify the transform and its reverse.
+// - An old class cannot verify data that only the new contract can write. After a command writes such data, the oracle stops predicting
+//   across that upgrade.
+// - A new class may fill in fields for which a future simulation object has only a default. So these responses are compared after
+//   conversion with `down`. Likewise, old responses are compared after conversion with `up` if the author drops old data on purpose.
 
 import { defined } from '@instar/core'
 import { isOnSameState } from '@instar/simulator-runtime/internal'
@@ -30,16 +32,19 @@ interface DerivedOracleInit {
   readonly loadEntries: () => Promise<Entries>
 }
 
-/** Judges the derived upgrades and extensions of one history. It does nothing if there are none. */
+/** Predicts and verifies the responses across the derived upgrades and extensions of one history. It does nothing if there are none. */
 export class DerivedOracle {
   readonly converters: ReadonlyMap<DerivedStep, StateConverter>
   readonly #init: DerivedOracleInit
   readonly #steps: readonly DerivedStep[]
   /** The upgrades whose new class has run a command that the old contract cannot express. */
   readonly #withNewData = new Set<DerivedStep>()
-  /** The calls whose arguments have been checked. Most queries repeat after each step. */
+  /** The calls whose arguments have already been checked. The cache saves time, because most queries repeat after each step. */
   readonly #examined = new WeakSet<Call>()
-  /** The revision whose expected state comes from its own last command, although the real state may lack some of that command's data. */
+  /**
+   * The revision whose expected state is only approximate. Its own class produced that state with the last command, but the real state may
+   * lack some of that command's data.
+   */
   #approximated: number | undefined
   #running: ReferenceObject | undefined
 
@@ -52,8 +57,8 @@ export class DerivedOracle {
   /**
    * Checks the converters on the real state, and fills in the expected states. Call it after each change.
    *
-   * @param command the command that has just run. Its class keeps its own state, so that the next queries judge the command's effect
-   * @throws Flawed
+   * @param command the command that has just run. Its class keeps its own state, so that the next queries verify the command's effect
+   * @throws ViolationError
    */
   async refresh(command?: Call): Promise<void> {
     if (this.#steps.length === 0) return
@@ -65,7 +70,8 @@ export class DerivedOracle {
       if (step.version > life.current) reference.forget(step.version, 1)
       else if (losesOnPurpose(step) || this.#withNewData.has(step)) reference.forget(step.version - 1, -1)
     }
-    // A past method by hand may do less than the old class, because the new class has dropped data.
+    // A handwritten `past` method may do less than the old class did, because the new class has dropped data. In that case, the old class's
+    // own state is not a valid prediction.
     const isApproximated = own && called && !reference.knows(called) && !this.#isLossyByHand(command)
     this.#approximated = isApproximated ? called : undefined
     if (isApproximated) reference.adopt(called, own)
@@ -76,14 +82,17 @@ export class DerivedOracle {
     await this.#spread(entries, 'down')
   }
 
-  /** Call this when the queries after a command have ended. */
+  /** Replaces an approximate expected state with the converted real state. Call this after the queries that follow a command. */
   async settle(): Promise<void> {
     if (this.#approximated !== undefined) await this.refresh()
   }
 
-  /** Checks the converters on the arguments of a call, and notes whether the call has written new data. @throws Flawed */
+  /**
+   * Checks the converters on the arguments of a call, and records whether the call has written data that older contracts cannot express.
+   * @throws ViolationError
+   */
   async examine(call: Call, answer: Answer): Promise<void> {
-    // The class itself has refused a failed call, so no real caller depends on its arguments.
+    // Skip a call that the class itself has rejected, because no real caller depends on the conversion of such arguments.
     if (this.#steps.length === 0 || (isError(answer) && !['Disallowed', 'OutOfContract'].includes(answer.code))) return
     if (!this.#examined.has(call)) await this.#assertConvertible(call)
     this.#examined.add(call)
@@ -102,7 +111,7 @@ export class DerivedOracle {
     }
   }
 
-  /** Returns whether an answer fits the expected one, apart from data that the running version does not have. */
+  /** Returns whether a response matches the expected one, ignoring data that the running version does not have. */
   fits(call: Call, answer: Answer, expected: Answer): boolean {
     if (sameAnswer(answer, expected) || this.#isLossyByHand(call)) return true
     const { lineage, life } = this.#init
@@ -112,19 +121,23 @@ export class DerivedOracle {
     let { method } = call
     for (const step of direction === 'down' || steps.some(losesOnPurpose) ? steps : []) {
       const pair = findPair(step, direction, method)
-      // A new method by hand has no converter. Only its queries on a converted state must be exact (R10).
+      // A new handwritten method has no converter, so its responses cannot be compared after conversion. Only its queries on a converted
+      // state must match exactly (R10).
       if (pair === undefined) return this.#isCommand(call) || this.#approximated !== undefined
       converters.push(pair.result[direction])
       method = direction === 'up' ? pair.new : pair.old
     }
-    // Some validators pass on undeclared fields, such as those that an extension has stored.
+    // Also compare without the fields that later extensions have added, because some validators let undeclared fields through.
     const later = this.#listSteps(call.version, lineage.versions.length)
     const extensions = later.filter((_, i) => later.slice(0, i + 1).every(step => step.isExtension))
     const strips = extensions.flatMap(step => findPair(step, 'up', call.method)?.result.down ?? [])
     return [converters, strips.toReversed()].some(each => areSameAfter(each, answer, expected))
   }
 
-  /** Returns the examiner for the commands of a version in the present state, if derived simulation objects serve it as a past version. */
+  /**
+   * Creates the checker that detects whether an old version's commands erase new fields in the current state. Returns `undefined` unless
+   * derived simulation objects serve that version as a past version.
+   */
   createWriteBack(version: number, probes: readonly Call[], moment: RequestMoment): WriteBack | undefined {
     const { lineage, life } = this.#init
     const steps = version < life.current ? this.#listSteps(version, life.current) : []
@@ -138,7 +151,7 @@ export class DerivedOracle {
     return this.#running
   }
 
-  /** Adds the likely causes to a wrong answer. */
+  /** Appends the likely causes to the message about a wrong response, such as entries that `stored` does not name. */
   explain(flaw: Flaw): Flaw {
     if (!['type', 'sequence', 'identity'].includes(flaw.kind)) return flaw
     const { low, high } = this.#init.life
@@ -148,7 +161,10 @@ export class DerivedOracle {
     return { ...flaw, text: [flaw.text, ...hints].join('. ') }
   }
 
-  /** Converts a state from version to version, until an upgrade with a transform of the author. */
+  /**
+   * Converts the real state from version to version, and uses each result as that version's expected state. It stops at an upgrade with a
+   * handwritten transform.
+   */
   async #spread(real: Entries, direction: Direction): Promise<void> {
     const { lineage, life } = this.#init
     const by = direction === 'up' ? 1 : -1
@@ -163,7 +179,7 @@ export class DerivedOracle {
       try {
         entries = await (this.converters.get(step) as StateConverter).convert(entries, direction)
       } catch (error) {
-        // No peer converts these entries: the converter was published before the class that has stored them.
+        // Ignore this failure, because no real peer would convert these entries. The converter was published before the class that stored them.
         if (error instanceof Flawed && direction === 'down' && crossed < revisionOf(lineage, life.current)) return
         throw error
       }
@@ -181,7 +197,7 @@ export class DerivedOracle {
     reference.adopt(revision, this.#createObject(this.#findUnpatched(version), entries))
   }
 
-  /** Returns the version before any patches, because a patch must give the answers of that class. */
+  /** Returns the version before any patches, because a patch must give the same responses as the unpatched class. */
   #findUnpatched(version: number): number {
     const { lineage } = this.#init
     const isPatch = revisionOf(lineage, version) < version && isOnSameState(lineage.versions[version - 1])
@@ -213,7 +229,7 @@ export class DerivedOracle {
       if (step.version <= Math.min(oldest, this.#init.life.current)) this.#withNewData.add(step)
   }
 
-  /** Whether an old call passes both a method by hand and an upgrade that drops data. */
+  /** Whether a call to an old version goes through both a handwritten `past` method and an upgrade that drops data. */
   #isLossyByHand({ version, method }: Call): boolean {
     const { current } = this.#init.life
     const steps = version < current ? this.#listSteps(version, current) : []
@@ -245,7 +261,7 @@ function areSameAfter(converters: ReadonlyArray<(value: unknown) => unknown>, a:
   try {
     return sameAnswer(convert(a), convert(b))
   } catch {
-    // The caller reports the difference between the unconverted answers.
+    // Treat a failed conversion as a mismatch. The caller then reports the difference between the unconverted responses.
     return false
   }
 }

@@ -8,7 +8,7 @@ import { show, showDifference } from '../plain-values.js'
 import type { Side } from '../reference/link.js'
 import type { DerivedStep } from '../versions.js'
 
-/** `up` converts from the old version to the new one. */
+/** The direction of a conversion: `up` goes from the old version to the new one, and `down` goes back. */
 export type Direction = 'up' | 'down'
 type MethodPair = DerivedStep['derivation']['methods'][number]
 
@@ -17,11 +17,11 @@ export interface ConvertedType extends Readonly<Record<Direction, (value: unknow
   readonly step: DerivedStep
   /** Names the value in messages, such as `the entry "issues/1"`. */
   readonly subject: string
-  /** Returns the value as the class gets it. @throws Error with the validator's complaint */
+  /** Validates a value, and returns it in the form that the class receives. @throws Error with the validator's message */
   readonly validate: (side: Side, value: unknown) => Promise<unknown>
 }
 
-/** Finds a method by its old name for `up`, and by its new name for `down`. */
+/** Finds the pair of an old method and its new counterpart. `method` is the old name for `up`, and the new name for `down`. */
 export function findPair({ derivation }: DerivedStep, direction: Direction, method: string): MethodPair | undefined {
   return derivation.methods.find(each => each[direction === 'up' ? 'old' : 'new'] === method)
 }
@@ -31,7 +31,7 @@ export function losesOnPurpose({ derivation }: DerivedStep): boolean {
   return derivation.removed.length > 0 || derivation.loses.length > 0
 }
 
-/** Converts and validates a value. @throws Flawed */
+/** Converts and validates a value. @throws ViolationError */
 export async function convertValid(type: ConvertedType, direction: Direction, value: unknown): Promise<unknown> {
   const converter = `\`${direction}\` of version ${type.step.version}`
   const side = direction === 'up' ? 'new' : 'old'
@@ -47,7 +47,11 @@ export async function convertValid(type: ConvertedType, direction: Direction, va
   })
 }
 
-/** Converts an old value, and checks that `down` restores all that the author does not drop on purpose. @throws Flawed */
+/**
+ * Converts an old value with `up`, and returns the result. Checks that `down` restores the value, except for data that the author drops on
+ * purpose.
+ * @throws ViolationError
+ */
 export async function convertUpAndBack(type: ConvertedType, value: unknown): Promise<unknown> {
   const { version, derivation } = type.step
   const converted = await convertValid(type, 'up', value)
@@ -60,9 +64,9 @@ export async function convertUpAndBack(type: ConvertedType, value: unknown): Pro
 }
 
 /**
- * Returns the new arguments of an old call, or `undefined` if `up` throws `Disallowed`.
+ * Converts the arguments of an old call to the new version. Returns `undefined` if `up` throws `Disallowed`.
  *
- * @throws Flawed if an upgraded peer would refuse the call for no declared reason
+ * @throws ViolationError if an upgraded peer would refuse the call for no declared reason
  */
 export async function toNewArguments(
   step: DerivedStep,
@@ -80,7 +84,7 @@ export async function toNewArguments(
   return (await convertUpAndBack(type, valid)) as Arguments
 }
 
-/** Returns the old arguments of a new call, or `undefined` if the old contract cannot express them. */
+/** Converts the arguments of a new call to the old version. Returns `undefined` if the old contract cannot express them. */
 export async function toOldArguments(
   step: DerivedStep,
   pair: MethodPair,
@@ -105,7 +109,7 @@ function createArgumentsType(step: DerivedStep, pair: MethodPair): ConvertedType
     async validate(side, value) {
       const result = await step[side === 'old' ? 'past' : 'future'].inputs?.get(pair[side])?.validate(value)
       if (result?.issues !== undefined) throw new Error(issueWords(result.issues))
-      // An absent last argument equals `undefined`.
+      // Drop trailing `undefined` values, because an omitted last argument is the same as `undefined`.
       const args = (result?.value ?? value) as Arguments
       return args.slice(0, args.findLastIndex(each => each !== undefined) + 1)
     }

@@ -10,19 +10,22 @@ const unnamedEntriesMax = 5
 
 /** Converts the states of one history as a derived upgrade does, and checks each converted entry. */
 export class StateConverter {
-  /** The names in `stored` that have matched an entry. */
+  /** The names in the upgrade's `stored` option that have matched an entry. */
   readonly matchedNames = new Set<string>()
   readonly #step: DerivedStep
-  /** For each sublevel, an entry that has fields and that `stored` does not name. */
+  /** For each sublevel, one example of an entry that contains an object and that the `stored` option does not name. */
   readonly #unnamedEntries = new Map<string, string>()
-  /** The last conversion of each direction. Most entries stay the same from one step to the next. */
+  /** Caches the last conversion in each direction, because most entries stay the same from one step to the next. */
   readonly #last = new Map<Direction, { readonly from: Entries; readonly to: Entries }>()
 
   constructor(step: DerivedStep) {
     this.#step = step
   }
 
-  /** @throws Flawed if an entry cannot be converted, or if an old entry does not survive the round trip */
+  /**
+   * Converts all entries of a state.
+   * @throws ViolationError if an entry cannot be converted, or if `up` and then `down` do not restore an old entry
+   */
   async convert(from: Entries, direction: Direction): Promise<Entries> {
     if (this.#step.isExtension || this.#step.derivation.hasOwnTransform) return from
     const last = this.#last.get(direction)
@@ -35,7 +38,7 @@ export class StateConverter {
     return to
   }
 
-  /** Describes the entries that `stored` may have forgotten, or returns `undefined` if there are none. */
+  /** Describes the entries that the author may have forgotten to list in `stored`. Returns `undefined` if there are none. */
   describeUnnamedEntries(): string | undefined {
     if (this.#unnamedEntries.size === 0) return undefined
     const { version, derivation } = this.#step
@@ -55,7 +58,7 @@ export class StateConverter {
       return bytes
     }
     this.matchedNames.add(stored.name)
-    // A type in which nothing changes has one function for both directions.
+    // If the type has not changed, `up` and `down` are the same function, and the entry needs no conversion.
     if (stored.up === stored.down) return bytes
     const type: ConvertedType = {
       ...stored,

@@ -1,6 +1,6 @@
 // Finds old clients that erase a new field by writing back a record that they have read.
 //
-// An old client may also delete or change data on purpose. So a command counts only if all of this holds:
+// An old client may also delete or change data on purpose. So a command counts as an erasure only if all these conditions hold:
 //
 // 1. Its arguments contain a record exactly as a query shows it to old clients.
 // 2. Afterwards, that query and the state have lost a value that old clients cannot see.
@@ -17,10 +17,10 @@ import { isError, type ReferenceObject, type RequestMoment } from '../reference/
 import type { DerivedStep } from '../versions.js'
 import { findPair, type Direction } from './round-trip.js'
 
-/** A value in an answer of the running class that old clients cannot see. */
+/** A value that the running class returns, but that old clients cannot see. */
 interface HiddenValue extends Part {
   readonly query: Call
-  /** The whole answer as an old client knows it, in the new types. */
+  /** The complete response as an old client sees it, converted back to the new types. */
   readonly known: unknown
   /** The upgrade whose `down` drops the value. */
   readonly step: DerivedStep
@@ -37,10 +37,10 @@ interface WriteBackInit {
 }
 
 const attemptsMax = 24
-/** A large state can have thousands of hidden values, and they are all alike. */
+/** Limits the work per query. A large state can have thousands of hidden values, and checking a few of them is enough. */
 const hiddenValuesPerQueryMax = 8
 
-/** Examines the commands of one old version, in one state. */
+/** Checks whether the commands of one old version erase new fields when they write back a record. An instance applies to one state. */
 export class WriteBack {
   readonly #init: WriteBackInit
   #hidden: Promise<readonly HiddenValue[]> | undefined
@@ -49,7 +49,7 @@ export class WriteBack {
     this.#init = init
   }
 
-  /** Searches for an old command that would erase a value unless its `past` method merges. */
+  /** Searches for an old command that would erase a new field, unless its `past` method merges the record with the stored one. */
   async findCall(
     commands: readonly MethodPool[],
     sample: (pool: MethodPool) => Call,
@@ -73,7 +73,11 @@ export class WriteBack {
     return undefined
   }
 
-  /** @param after the running class, with the real state after the command @throws Flawed */
+  /**
+   * Throws if an old client's command has erased a value that the client cannot see.
+   * @param after the running class, with the real state after the command
+   * @throws ViolationError
+   */
   async assertNothingErased(call: Call, after: ReferenceObject): Promise<void> {
     if (listRecords(call.args).length === 0) return
     const { steps } = this.#init
@@ -102,7 +106,7 @@ export class WriteBack {
     const control = object.copy()
     if (isError(await control.call(next.method, whole, moment))) return false
     if (!areEqual(await this.#askFor(hidden, control), hidden.value)) return false
-    // A command that adds an equal record can push the original out of an answer, but not out of the state.
+    // Also check the state. A command that adds an equal record can push the original out of a query's result without erasing it.
     return countStored(after, hidden.value) < countStored(object, hidden.value)
   }
 
@@ -151,7 +155,7 @@ function translate(
     try {
       translated = { method: direction === 'up' ? pair.new : pair.old, value: pair[part][direction](translated.value) }
     } catch {
-      // The value may be a wrong guess. The round trips report a converter that throws for a valid value.
+      // Ignore the error, because the value may be an invalid guess. The round-trip check reports converters that throw for valid values.
       return undefined
     }
   }
@@ -170,14 +174,17 @@ function listRecords(args: Arguments): readonly Part[] {
   return partsOf(args).filter(({ value }) => isPlainObject(value) && Object.keys(value).length > 0)
 }
 
-/** Lists the records that contain a hidden value, as an old client knows them. Each path leads from its record to that value. */
+/** Lists the records that enclose a hidden value, in the form that an old client sees. Each path leads from its record to that value. */
 function listOwners({ known, path }: HiddenValue): readonly Part[] {
   return path
     .map((_, depth) => ({ value: partAt(known, path.slice(0, depth)), path: path.slice(depth) }))
     .filter(({ value }) => isPlainObject(value))
 }
 
-/** If the arguments contain the record of a hidden value, returns the arguments that a new client would send. */
+/**
+ * Returns the arguments that a new client would send, which include the hidden value. Returns `undefined` if the arguments do not contain
+ * that value's record.
+ */
 function withHiddenValue(args: Arguments, hidden: HiddenValue): Arguments | undefined {
   for (const { path, value } of listRecords(args)) {
     const fields = Object.entries(value as object)
@@ -189,7 +196,10 @@ function withHiddenValue(args: Arguments, hidden: HiddenValue): Arguments | unde
   return undefined
 }
 
-/** Puts the record of a hidden value into arguments. Other arguments may get its id, which is a field or an argument of the query. */
+/**
+ * Puts the record that encloses a hidden value into a call's arguments. The other arguments may be set to the record's id, guessed from its
+ * fields and from the query's arguments.
+ */
 function withRecord(args: Arguments, hidden: HiddenValue, random: Random): Arguments | undefined {
   const fitting = listRecords(args).flatMap(({ path, value }) =>
     listOwners(hidden)
@@ -207,7 +217,7 @@ function withRecord(args: Arguments, hidden: HiddenValue, random: Random): Argum
   return withPart(filled, record.path, record.value)
 }
 
-/** Counts the copies of a value in a state. Quotes are ignored, because JSON stores a date as a text. */
+/** Counts the copies of a value in a state. Quotes are ignored, because JSON stores a date as a string. */
 function countStored({ state }: ReferenceObject, value: unknown): number {
   const toText = (each: unknown): string => showWhole(each).replaceAll('"', '')
   const wanted = toText(value)

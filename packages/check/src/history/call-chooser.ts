@@ -32,7 +32,7 @@ export class CallChooser {
   readonly #objectOf: ObjectOf
   readonly #earlier = new EarlierCalls()
   readonly #addedProbes = new Map<MethodPool, readonly Call[]>()
-  /** The queries that follow the cursors of paged answers. They are asked once, after an event. */
+  /** The queries that fetch the later pages of paginated results. They run once, after an event such as an upgrade. */
   #pages: readonly Call[] = []
 
   constructor(pools: readonly Pool[], history: History, objectOf: ObjectOf) {
@@ -53,7 +53,10 @@ export class CallChooser {
     this.#earlier.add(call, answer, !this.#queries.has(this.#poolOf(call)))
   }
 
-  /** Returns the step, but often with the second member as its caller if the call succeeds only for that member. */
+  /**
+   * Chooses the caller of a step. If the call fails for the planned caller but succeeds for the second member, the second member is usually
+   * chosen.
+   */
   async chooseCaller(step: CallStep): Promise<CallStep> {
     const { call, moment } = step
     const object = this.#objectOf(call.version)
@@ -63,7 +66,7 @@ export class CallChooser {
     return (await fails(moment)) && !(await fails(fromMember)) ? { ...step, moment: fromMember } : step
   }
 
-  /** Returns the call to make for a step. With `writeBack`, it is often a command that writes back a record. */
+  /** Chooses the call to make for a step. If `writeBack` is given, the choice is often an old command that writes back a record that it has read. */
   async choose({ call, moment, isOpening }: CallStep, writeBack?: WriteBack): Promise<Call> {
     const random = seededRandom(moment.seed)
     const chance = random()
@@ -86,7 +89,7 @@ export class CallChooser {
     return call
   }
 
-  /** Yields a call, and then different copies of it with values from earlier calls. */
+  /** Yields a call, and then distinct variants of it whose arguments come from earlier calls. */
   *variantsOf(call: Call, random: Random, attempts = attemptsPerCall): Generator<Call> {
     yield call
     const tried = new Set([keyOf(call)])
@@ -134,7 +137,7 @@ export class CallChooser {
     return pages.map(args => ({ version, method, args }))
   }
 
-  /** Searches for arguments with which a query succeeds and gives a different answer. Falls back to the original query. */
+  /** Searches for arguments with which a query succeeds and returns a different result. Falls back to the original query. */
   async #findQuery(
     query: Call,
     attempts: number,
@@ -174,7 +177,7 @@ const attemptsPerPage = 12
 
 /**
  * Pages through a query as a client would, and returns the arguments of each page after the first. A contract does not say which value is
- * the cursor. So this function tries each value of an answer in each argument, and follows the call that returns most new items.
+ * the cursor. So this function tries each value of a result in each argument, and follows the call that returns most new items.
  */
 async function laterPagesOf(
   first: Arguments,
@@ -203,7 +206,10 @@ async function laterPagesOf(
   return pages
 }
 
-/** Returns the values beside the lists of an answer, and then those in the last item of each list. */
+/**
+ * Lists the values of a result that may be a pagination cursor: first the fields next to its lists, then the values in the last item of
+ * each list.
+ */
 function cursorsIn(value: unknown): readonly unknown[] {
   if (isList(value)) return cursorsIn(value.at(-1))
   if (!isPlainObject(value)) return value === undefined || value === null ? [] : [value]

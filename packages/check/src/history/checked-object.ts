@@ -19,7 +19,7 @@ import type { Life, LifeEvent } from './steps.js'
 import type { Call } from '../reference/calls.js'
 import { StoredState } from './stored-state.js'
 
-/** Identifies a command in the session of its caller. A call with the same id is a repeat (§12). */
+/** Identifies a command in the session of its caller. A call with the same id is a retry (§12). */
 export interface CommandId {
   readonly caller: string
   readonly session: string
@@ -28,7 +28,10 @@ export interface CommandId {
 
 const turnsBeside = 24
 
-/** The check does not treat large answers or slow code as mistakes. The outbox must not fill up, although no call ever leaves it. */
+/**
+ * Limits that are relaxed for the check, because it does not treat large results or slow code as mistakes. The outbox is unlimited, because
+ * the check never delivers its calls.
+ */
 const relaxedLimits = {
   keptAnswerBytesMax: Infinity,
   simulationMsMax: 2500,
@@ -71,7 +74,11 @@ export class CheckedObject {
     return this.#calls
   }
 
-  /** @param state replaces the initial state of version 1. @throws Flawed if the code does not start */
+  /**
+   * Starts the object in `directory`.
+   * @param state replaces the initial state of version 1
+   * @throws ViolationError if the code does not start
+   */
   async start(
     directory: string,
     life: Life,
@@ -94,7 +101,7 @@ export class CheckedObject {
           peer: classOf(this.#lineage, 1).members[0],
           now: () => this.moment.now,
           random: () => (this.#asking > 0 ? this.moment.seed : Math.random()),
-          // The reference delivers no call, not even one to `ctx.id`.
+          // Fail every outgoing call, even one to the node's own id, because the reference model does not deliver calls either.
           outgoing: () => Promise.reject(peerUnreachable()),
           limits: relaxedLimits,
           onSimulationFailed: failed => this.failures.push(failed),
@@ -125,7 +132,7 @@ export class CheckedObject {
     return id
   }
 
-  /** Makes a call. If the author's code throws, the answer names the method that threw. */
+  /** Makes a call. If the author's code throws, the error response names the method that threw. */
   async ask({ version, method, args }: Call, id?: CommandId): Promise<Answer> {
     this.#calls++
     this.#asking++
@@ -148,7 +155,7 @@ export class CheckedObject {
   }
 }
 
-/** Predictions of the correct answers: for the current state, and for the state before the last upgrade. */
+/** The models that predict the correct responses: one for the current state, and one for the state before the last upgrade. */
 export interface References {
   now: Reference | undefined
   before: Reference | undefined
@@ -163,7 +170,7 @@ interface TakeEventInit {
   readonly reload: () => Promise<void>
 }
 
-/** Applies an event to the tested object, and to the predictions of its answers. @throws Flawed if the object fails */
+/** Applies an event to the tested object, and to the models that predict its responses. @throws ViolationError if the object fails */
 export function applyLifeEvent(step: LifeEvent, init: TakeEventInit): Promise<void> {
   return explained(() => apply(step, init))
 }
@@ -179,7 +186,7 @@ async function apply(step: LifeEvent, init: TakeEventInit): Promise<void> {
     const isServed = lineage.revisions.some((each, i) => each === revision && life.serves(i + 1))
     if (!isServed) references.now?.drop(revision)
   }
-  /** Starts predicting answers for the versions that the object has just begun to serve. */
+  /** Starts predicting responses for the versions that the object has just begun to serve. */
   const introduceAbove = async (below: number): Promise<void> => {
     for (let version = below + 1; version <= life.high; version++) {
       await references.now?.introduce(revisionOf(lineage, version))
@@ -230,7 +237,7 @@ async function apply(step: LifeEvent, init: TakeEventInit): Promise<void> {
   }
 }
 
-/** Reports an error of the object as a mistake in the checked code. */
+/** Runs a function, and rethrows an `InstarError` from the tested object as a violation by the checked code. */
 export async function explained<T>(run: () => Promise<T>): Promise<T> {
   try {
     return await run()

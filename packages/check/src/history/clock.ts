@@ -40,7 +40,7 @@ export function createOrdinaryClock(): Clock {
 export function createUnusualClock(random: Random): Clock {
   const [zone, start] = pick(unusualStarts, random)
   const longShare = pick([0.05, 0.4], random)
-  // A worker thread of a test runner cannot change its time zone.
+  // Stay in UTC in a worker thread, such as a test runner's, because a worker thread cannot change its time zone.
   return createClock(isMainThread ? zone : ordinaryZone, Date.parse(start), () =>
     pick(random() < longShare ? longPausesMs : shortPausesMs, random)
   )

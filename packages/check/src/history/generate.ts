@@ -22,7 +22,7 @@ const sizes = {
 /** Command counts for building large states, chosen to just exceed common page and batch sizes. */
 const largeStateCommands = [130, 130, 300, 130, 1200]
 const probesPerQuery = 6
-/** This share of a history has no commands such as a logout, because most calls fail after such a command. */
+/** The share at the start of a history that has no session-ending commands, such as a logout. Most calls would fail after such a command. */
 const openShare = 0.8
 const notOpened: Opened = { steps: [], closingMethods: new Set(), withOpeningValues: call => call }
 
@@ -65,7 +65,7 @@ export class HistorySource {
     return { ...history, setup, steps: history.steps.filter(step => isEvent(step) || !setup.includes(step)) }
   }
 
-  /** Like {@link history}, but the result never has many steps or a large state. */
+  /** Like {@link generateHistory}, but the result never has many steps or a large state. */
   shortHistory(number: number): Promise<History> {
     return this.#historyOf(number, 'ordinary')
   }
@@ -92,7 +92,10 @@ export class HistorySource {
     })
   }
 
-  /** Returns the newest opening that is served at the start. A later version's opening makes a history skip ahead, so only some take it. */
+  /**
+   * Picks the opening calls of the newest version that is served at the start. If only a later version has opening calls, only some
+   * histories use them, because they must first advance to that version.
+   */
   #pickOpening(life: Life, random: Random): Opening | undefined {
     const openings = this.#openings.filter(({ version }) => version >= life.low)
     const served = openings.findLast(({ version }) => version <= life.high)
@@ -271,7 +274,7 @@ async function commandsOfLargeState(
     !isEvent(step) && step.isOpening && step.call.version === 1 ? [step] : []
   )
   for (const { call, moment } of kept) chooser.remember(call, await object.call(call.method, call.args, moment))
-  // Time must not run backwards after the opening calls.
+  // If there are opening calls, give all commands the same time. Spreading the commands over the past would move the clock backwards.
   const pauseMs = kept.length === 0 ? 1000 : 0
 
   async function grows(ordinary: Call): Promise<boolean> {

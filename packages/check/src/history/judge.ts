@@ -20,7 +20,7 @@ export interface JudgedHistory {
 
 export class Judge {
   readonly #history: JudgedHistory
-  /** The latest answer to each query. If the check cannot predict a version's answers, it compares new answers with these. */
+  /** The latest response to each query. If the check cannot predict a version's responses, it compares new responses with these. */
   readonly #seen = new Map<string, { readonly version: number; readonly answer: Answer }>()
 
   constructor(history: JudgedHistory) {
@@ -43,12 +43,12 @@ export class Judge {
     throw flawed(failed.kind === 'build' ? 'transform' : 'simulation', text)
   }
 
-  /** Throws if the code has thrown an error or given an answer that its contract does not allow (R6). */
+  /** Throws if the code has thrown an error or returned a result that its contract does not allow (R6). */
   assertInContract(answer: Answer): void {
     if (isError(answer) && answer.code === 'OutOfContract') throw flawed('type', answer.message)
   }
 
-  /** Returns whether a call was refused. @throws Flawed if the specification does not allow this (R8) */
+  /** Returns whether a call was refused. @throws ViolationError if the specification does not allow this (R8) */
   async isRefused(call: Call, answer: Answer): Promise<boolean> {
     if (!isError(answer) || answer.code !== 'Disallowed') return false
     const { lineage, life, recorder, reference } = this.#history
@@ -72,7 +72,7 @@ export class Judge {
   }
 
   /**
-   * Compares an answer with the expected answer.
+   * Compares a response with the expected response.
    *
    * @param after the event directly before the call, if any
    * @param loses the author's description of the data that a rollback loses. Set only after a rollback.
@@ -86,9 +86,7 @@ export class Judge {
     throw flawed(kind, text, showAnswers(expected, answer))
   }
 
-  /**
-   * Checks that an event has not changed an answer (R10). This is for versions without a specification, whose correct answers are unknown.
-   */
+  /** Checks that an event has not changed a response (R10). This is for versions without a specification, whose correct responses are unknown. */
   compareWithSeen(call: Call, answer: Answer, after?: LifeEvent): void {
     const seen = this.#seen.get(keyOf(call))?.answer
     this.#seen.set(keyOf(call), { version: call.version, answer })
@@ -101,7 +99,7 @@ export class Judge {
     )
   }
 
-  /** Checks the answer to a query that ran during a command. It must be the answer from before the command, or from after it (R12). */
+  /** Checks the response to a query that ran during a command. It must equal the response from before the command, or from after it (R12). */
   async compareBeside(query: Call, answer: Answer, before: Answer, after: Answer): Promise<void> {
     const { oracle } = this.#history
     if (
@@ -116,12 +114,12 @@ export class Judge {
     })
   }
 
-  /** Forgets all earlier answers, because the state may have changed. */
+  /** Clears all stored responses, because the state may have changed. */
   forget(): void {
     this.#seen.clear()
   }
 
-  /** Forgets the answers of versions that are no longer served, because these versions have lost their data. */
+  /** Clears the stored responses of versions that are no longer served, because these versions have lost their data. */
   forgetUnserved(): void {
     for (const [key, { version }] of this.#seen) if (!this.#history.life.serves(version)) this.#seen.delete(key)
   }
@@ -149,10 +147,10 @@ export class Judge {
  * Checks a shadow method (`$m`) in a twin upgrade that has no specification (§7). A shadow method applies another version's command to its
  * own version's state. It also returns a list of calls that should make the same change.
  *
- * This function runs those calls on a copy of the earlier state. The copy must then give the same answers as the state that the shadow
+ * This function runs those calls on a copy of the earlier state. The copy must then give the same responses as the state that the shadow
  * method changed.
  *
- * @throws Flawed
+ * @throws ViolationError
  */
 export async function compareShadowRun(
   run: ShadowRun,

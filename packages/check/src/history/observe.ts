@@ -73,7 +73,10 @@ function observeEntries({ entries, futureEntries }: EntriesTransform, recorder: 
   }
 }
 
-/** Observes a function that converts one entry. @param written the states to which the function writes */
+/**
+ * Wraps a function that converts one entry, so that each conversion is checked for determinism.
+ * @param written the states to which the function writes
+ */
 function observeEntry<States>(
   convert: (entry: MappedEntry, states: States) => void | Promise<void>,
   written: ReadonlyArray<'old' | 'new' | 'past'>,
@@ -86,7 +89,10 @@ function observeEntry<States>(
   )
 }
 
-/** Runs `examine` before each call of the author's function. A mistake does not interrupt the running code: the recorder remembers it. */
+/**
+ * Wraps an author's function, so that a check runs before each call. A violation is stored in the recorder, and does not interrupt the
+ * running code.
+ */
 function examined<Args extends unknown[]>(
   run: (...args: Args) => void | Promise<void>,
   recorder: Recorder,
@@ -210,14 +216,14 @@ const stopsMax = 8
  * Checks that a transform always builds the same state, even if it is killed at any write and then restarted (R13). The check runs in
  * memory, on the same states that the real transform will read.
  *
- * @throws Flawed
+ * @throws ViolationError
  */
 async function examineTransform(transform: Transform, states: TransformStates): Promise<void> {
   const inputs = { old: await MemoryState.of(states.oldState), future: await MemoryState.of(states.futureState) }
   return examine(transform, inputs, 'the transform')
 }
 
-/** Checks a reverse transform in the same way as {@link examineTransform}. @throws Flawed */
+/** Checks a reverse transform in the same way as {@link examineTransform}. @throws ViolationError */
 async function examineReverse(reverse: ReverseTransform, states: ReverseStates): Promise<void> {
   const inputs = { old: await MemoryState.of(states.newState), future: await MemoryState.of(states.pastState) }
   // Wrap the reverse transform as an ordinary transform, whose input is the new state instead of the old one.
@@ -257,7 +263,10 @@ function assertSame(expected: Built, actual: Built | undefined, name: string, wh
 
 class Killed extends Error {}
 
-/** @param stop the number of writes that succeed. All later writes fail, as if the process had been killed. */
+/**
+ * Runs a transform in memory. Returns the state that it builds, or `undefined` if it throws.
+ * @param stop the number of writes that succeed. All later writes fail, as if the process had been killed.
+ */
 async function build(transform: Transform, inputs: Inputs, stop = Infinity): Promise<Built | undefined> {
   const built = { new: new MemoryState(), past: new MemoryState() }
   let writes = 0
@@ -293,7 +302,7 @@ type AskEntry = (stateOf: (name: string) => MappingWrites) => void | Promise<voi
  * Checks that converting the same entry twice gives the same result. A peer may convert an entry more than once while it builds a state
  * (§8).
  *
- * @throws Flawed
+ * @throws ViolationError
  */
 async function examineMapping({ sublevel, key }: MappedEntry, ask: AskEntry): Promise<void> {
   const first = await writesOf(ask)

@@ -1,9 +1,9 @@
-// Begins histories with the author's calls, and passes their values to the random calls.
+// Begins histories with the author's opening calls, such as a login, and passes their values to the random calls.
 //
-// The opening runs on the class alone, in memory. Its calls then become the first steps of the history, with the same times and seeds. So
-// the real object returns the same tokens.
+// The opening calls first run on the class alone, in memory. They then become the first steps of the history, with the same times and
+// seeds. So the real object returns the same tokens.
 //
-// A contract does not say which argument takes a token. So the check tries each value of the opening in each argument, once. If the
+// A contract does not say which argument takes a token. So the check tries each value from the opening calls in each argument, once. If the
 // outcome changes, the class has recognised the value, and that argument is a *slot* for it.
 
 import { messageOf } from '@instar/core'
@@ -22,33 +22,39 @@ import { callers, type CallStep, type History } from './steps.js'
 /** Thrown if the author's opening calls fail on their own class. */
 export class OpeningFailed extends TypeError {}
 
-/** The opening calls of one history. */
+/** The opening calls of one history, such as a login, and the values that later calls reuse. */
 export interface Opened extends Pick<History, 'withOpeningValues'>, Pick<RequestMoment, 'headers'> {
   readonly steps: readonly CallStep[]
-  /** The commands that make a cookie or the first value in their arguments useless, such as a logout. */
+  /** The commands that invalidate a cookie or the token in their arguments, such as a logout. */
   readonly closingMethods: ReadonlySet<string>
 }
 
 interface OpeningRun extends Pick<RequestMoment, 'headers'> {
   readonly steps: readonly CallStep[]
-  /** The strings and numbers in the arguments and results. An index has the same meaning in each run. */
+  /**
+   * The strings and numbers in the arguments and results of the opening calls. They have the same order in each run, so an index identifies
+   * a value.
+   */
   readonly values: ReadonlyArray<{ readonly value: unknown; readonly isResult: boolean }>
   readonly object: ReferenceObject
 }
 
-/** An argument in which the class recognises values of the opening. */
+/** An argument in which the class recognises values from the opening calls, such as a token. */
 interface Slot {
   readonly path: Part['path']
   readonly valueIndexes: readonly number[]
 }
 
 interface Usage {
-  /** The slots of each method, in the order in which the method examines them. */
+  /** The slots (arguments that take values from the opening calls) of each method, in the order in which the method checks them. */
   readonly slots: ReadonlyMap<string, readonly Slot[]>
   readonly closingMethods: ReadonlySet<string>
 }
 
-/** How often a slot is filled. The first is usually a token. Later ones are ids, which random commands create too. */
+/**
+ * The probability of filling a slot with a value from the opening calls. The first slot usually takes a token. Later slots take ids, which
+ * random commands also create.
+ */
 const filledShare = { first: 0.92, later: 0.4 } as const
 
 /** The opening calls that the author has given for one version. */
@@ -73,7 +79,7 @@ export class Opening {
     const firstSlots = [...slots.values()].flatMap(each => each.slice(0, 1))
 
     function withOpeningValues(call: Call, accepts: Accepts, random: Random): Call {
-      // A method of another version may take a token as the known methods do.
+      // The slots of a method that exists only in another version are unknown. Guess that it takes a token in the same argument as a known method.
       const own =
         slots.get(call.method) ?? (firstSlots.length === 0 || random() < 0.5 ? [] : [pick(firstSlots, random)])
       let { args } = call
@@ -143,7 +149,7 @@ function copyHeaders({ headers }: TestBrowser): Pick<RequestMoment, 'headers'> {
   return [...headers].length === 0 ? {} : { headers: Object.fromEntries(headers) }
 }
 
-/** Whether a method replaces or deletes a cookie of the opening. */
+/** Whether a method replaces or deletes a cookie that the opening calls have set. */
 async function changesCookies(
   { method, calls }: MethodPool,
   { object, headers }: OpeningRun,
@@ -168,7 +174,7 @@ async function findSlots(
     return { text: showAnswer(answer), isError: isError(answer), hasEffect: !target.state.equals(before) }
   }
 
-  // The sample with the most parts also has the optional arguments.
+  // Use the sample call with the most nested values, because it also includes the optional arguments.
   let { args } = calls.reduce((a, b) => (partsOf(b.args).length > partsOf(a.args).length ? b : a))
   const slots: Slot[] = []
   let isClosing = false
@@ -177,10 +183,11 @@ async function findSlots(
     const valueIndexes: number[] = []
     for (const [i, { value, isResult }] of values.entries()) {
       const filled = withPart(args, path, value)
-      // A call that succeeds with any value can only lack a token, which is a returned string.
+      // If the call already succeeds with a sample value, only a token can make a difference. So try only strings that the opening calls
+      // have returned.
       const mayHelp = usual.isError || (isResult && typeof value === 'string')
       if (!mayHelp || values.findIndex(each => each.value === value) < i || !accepts(filled)) continue
-      // An answer that only repeats the value does not show that the class knows it.
+      // A response that only echoes the value counts as unchanged, because it does not show that the class recognises the value.
       const isUsual = ({ text, hasEffect }: typeof usual): boolean =>
         hasEffect === usual.hasEffect && [text, text.replaceAll(String(value), String(sample))].includes(usual.text)
       const copy = object.copy()

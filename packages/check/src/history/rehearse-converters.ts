@@ -27,10 +27,10 @@ export async function rehearseConverters(
   let object: ReferenceObject
   const chooser = new CallChooser(pools, history, () => object)
 
-  /** Returns the state for the next revision, if a derived upgrade leads to it. */
+  /** Runs the history's calls of one revision. Returns the converted state for the next revision, if a derived upgrade leads to it. */
   async function runCalls(revision: number, entries: Entries | undefined): Promise<Entries | undefined> {
     const last = lineage.revisions.lastIndexOf(revision) + 1
-    // After a migration, the next upgrade no longer converts the entries of this class.
+    // If a migration lies between this class and the next derived upgrade, that upgrade never sees this class's entries. So do not convert them.
     const next = lineage.versions.slice(revision, last).every(isOnSameState) ? lineage.derived.get(last + 1) : undefined
     const [backward, forward] = [lineage.derived.get(revision), next].map(step => step && new StateConverter(step))
     if (backward === undefined && forward === undefined) return undefined

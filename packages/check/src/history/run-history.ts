@@ -28,20 +28,20 @@ import { describeExpected, describeReal, TrialWrites } from './stored-state.js'
 
 interface HistoryRun {
   readonly lineage: Lineage
-  /** A second copy of the versions, used to predict the correct answers. If possible, this copy loads its own modules. */
+  /** A second copy of the versions, used to predict the correct responses. If possible, this copy loads its own modules. */
   readonly reference: Lineage
   /** Reloads the versions as a new process would, which resets all module-level variables. */
   readonly reload?: (() => Promise<Lineage>) | undefined
   readonly history: History
   readonly pools: readonly Pool[]
   readonly samples: EquivalentSource
-  /** Whether to show the states on every line of the transcript, which is slow. A line with a wrong answer always shows the states. */
+  /** Whether to show the states on every line of the transcript, which is slow. A line with a wrong response always shows the states. */
   readonly showsStates: boolean
   /** The folder for the state. It must not exist yet, and is removed at the end. */
   readonly directory: string
 }
 
-/** Runs a sequence of calls and events on the real code, and compares every answer with the correct one (R6–R10). */
+/** Runs a sequence of calls and events on the real code, and compares every response with the correct one (R6–R10). */
 export async function runHistory(run: HistoryRun): Promise<HistoryResult> {
   const real = new CheckedObject(run.lineage, run.history.first)
   await mkdir(run.directory, { recursive: true })
@@ -67,7 +67,7 @@ class Runner {
   readonly #taken: Step[] = []
   #ownFaults: PreexistingFaults | undefined
   #last: { readonly call: Call; readonly id: CommandId; readonly answer: Answer } | undefined
-  /** True if the correct answers to later calls are unknown. */
+  /** True if the test must end, because the correct responses to later calls are unknown. */
   #isOver = false
 
   constructor(run: HistoryRun, real: CheckedObject) {
@@ -146,7 +146,7 @@ class Runner {
       references: this.#references,
       forget: () => {
         this.#judge.forget()
-        // The rollback undid the last command, so stop testing retries of it. A retry would get an error instead of the stored answer.
+        // The rollback undid the last command, so stop testing retries of it. A retry would get an error instead of the stored response.
         this.#last = undefined
       },
       reload: async () => {
@@ -162,13 +162,14 @@ class Runner {
     this.#judge.assertSimulated()
     if (this.#real.recorder.flaw !== undefined) throw new Flawed(this.#real.recorder.flaw)
     if (step.event === 'upgrade') this.#coverage.upgradedTo(this.#life.current)
-    // Another class now computes the answers on the shared state, so only the oracle can judge them.
+    // The event has crossed a derived upgrade, so another class now computes the responses from the shared state. Earlier responses are not
+    // comparable, and only the oracle can verify the new ones.
     if ([...lineage.derived.keys()].some(each => each > current !== each > this.#life.current)) this.#judge.forget()
     await this.#oracle.refresh()
     await this.#repeatLast()
     this.#judge.forgetUnserved()
     await this.#probe(step, reverse)
-    // If the author declared that a rollback changes some answers, end the test here: later answers cannot be predicted.
+    // If the author declared that a rollback changes some responses, end the test here: later responses cannot be predicted.
     this.#isOver = (reverse?.changes ?? []).length > 0
   }
 
@@ -241,13 +242,13 @@ class Runner {
     if (await this.#judge.isRefused(call, answer)) return
     const revision = revisionOf(this.#run.lineage, call.version)
     const expected = await this.#reference.call(call, moment, each =>
-      // If the call failed, do not compare its effects. The comparison of its answer below gives a clearer report.
+      // If the call failed, do not compare its effects. The comparison of its response below gives a clearer report.
       isError(answer) ? undefined : this.#judge.observed(revision, each)
     )
     if (expected !== undefined) this.#judge.compare(call, answer, expected)
   }
 
-  /** Repeats the last command. The object must return the stored answer instead of running the command again (§12). */
+  /** Retries the last command. The object must return the stored response instead of running the command again (§12). */
   async #repeatLast(): Promise<void> {
     if (this.#last === undefined) return
     const { call, id, answer } = this.#last
@@ -282,7 +283,7 @@ class Runner {
     }
   }
 
-  /** Checks an answer with `compare`. If the answer is correct, remembers its values for use as arguments of later calls. */
+  /** Checks a response with `compare`. If the response is correct, stores its values for use as arguments of later calls. */
   async #check(call: Call, answer: Answer, compare: () => Promise<void>): Promise<void> {
     await this.#oracle
       .examine(call, answer)
@@ -380,8 +381,8 @@ export async function rehearse({ lineage, history, pools, samples, showsStates }
 }
 
 /**
- * Checks that the specification's view loses no observable data. A state must give the same answers after it is converted to a plain value
- * and back.
+ * Checks that the specification's view loses no observable data. A state must give the same responses after it is converted to a plain
+ * value and back.
  */
 async function assertViews(
   rewritten: readonly Rewritten[],

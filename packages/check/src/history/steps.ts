@@ -22,7 +22,7 @@ export interface CallStep {
   /** The call's time, seed and caller. Only calls advance the clock, so that no data expires during an event such as an upgrade. */
   readonly moment: RequestMoment
   readonly beside?: Call
-  /** Whether the author has given this call. Its arguments are never replaced. */
+  /** Whether this is one of the author's opening calls, such as a login. Its arguments are never replaced. */
   readonly isOpening?: boolean
 }
 
@@ -42,10 +42,11 @@ export interface History {
   readonly isFixed: boolean
   /** Queries that are made after every step, at every served version. */
   readonly probes: readonly Call[]
-  /** Puts values of the opening calls, such as a token, into the arguments that take them. */
+  /** Puts values from the author's opening calls, such as a login token, into the arguments that take them. */
   readonly withOpeningValues: (call: Call, accepts: Accepts, random: Random) => Call
 }
 
+/** Tracks which version a tested object runs, which versions it serves, and which events are possible next. */
 export class Life {
   readonly #versions: Versions
   readonly #revisions: readonly number[]
@@ -84,7 +85,8 @@ export class Life {
           this.before === undefined && this.current + step.by <= this.#versions.length && this.#fitsOneSwitch(step.by)
         )
       case 'rollBack':
-        // A rollback that loses data also loses the states of older simulation objects. So allow it only if they have none.
+        // A rollback that loses data also loses the states of older simulation objects. So allow such a rollback only if those simulation
+        // objects are stateless.
         return (
           this.before === this.current - 1 &&
           this.before >= this.low &&
@@ -132,7 +134,10 @@ export class Life {
     }
   }
 
-  /** Whether a peer that runs `current` can chain the simulation objects up to `served`. A twin cannot follow a direct one (§7). */
+  /**
+   * Whether a peer that runs `current` can chain the simulation objects up to `served`. In a chain, a `twin` simulation object cannot
+   * follow a `direct` one (§7).
+   */
   #formsChain(current: number, served: number): boolean {
     const role = served < current ? 'past' : 'future'
     const models = this.#versions.flatMap((each, i): SimulationModel[] => {
@@ -144,7 +149,7 @@ export class Life {
     return models.every((model, i) => canExtendChain(model, models.slice(0, i), []))
   }
 
-  /** One switch cannot pass both a twin and an extension. */
+  /** Whether the object can advance `by` versions in one switch. A single switch cannot include both a twin upgrade and an extension. */
   #fitsOneSwitch(by: number): boolean {
     const passed = this.#versions.slice(this.current, this.current + by)
     const hasTwin = passed.some(each => each.instar === 'upgrade' && each.map !== undefined)

@@ -36,7 +36,10 @@ export interface NetworkResult extends Pick<HistoryResult, 'calls' | 'events' | 
   readonly ran: Scenario
 }
 
-/** Runs one history of a network, and judges it by the author's properties. No call between nodes may break a contract either (R6). */
+/**
+ * Runs one history on a network of several nodes, and verifies the author's properties `answers` and `atRest`. It also fails if a call
+ * between nodes breaks a contract (R6).
+ */
 export async function runNetwork(run: NetworkRun): Promise<NetworkResult> {
   try {
     return await new Runner(run).run()
@@ -47,7 +50,7 @@ export async function runNetwork(run: NetworkRun): Promise<NetworkResult> {
 
 const clientNames = ['kim', 'lou', 'max']
 const defaultRestMs = 15_000
-/** How long a rest waits for queued calls. The outbox pauses for up to 30 seconds between two attempts. */
+/** How long the check waits for queued calls to arrive before `atRest`. The outbox's retry delay is up to 30 seconds. */
 const queueSecondsMax = 60
 
 interface Made {
@@ -154,7 +157,7 @@ class Runner {
         onSimulationFailed: ({ cause, kind }) => {
           if (kind !== 'opaque' && kind !== 'earlier') this.#fail({ kind: 'simulation', text: `at ${name}, ${cause}` })
         },
-        // The sender itself refuses some calls, such as an undeclared one, and its code may hide the error.
+        // Watch for errors at the sender too. It refuses some calls locally, such as an undeclared one, and the author's code may swallow the error.
         onCallEnded: ({ peer, method, outcome }) => {
           if (outcome !== 'ok' && isBug(outcome))
             this.#fail({ kind: 'type', text: `the call of ${method} from ${name} to ${peer} failed with ${outcome}` })
@@ -198,7 +201,7 @@ class Runner {
     }
   }
 
-  /** Ends all faults, waits for the work under way, and asks `atRest`. The nodes stay in their mixed versions. */
+  /** Ends all faults, waits for running work, and then calls `atRest`. The nodes are not upgraded, so they may still run different versions. */
   async #rest(): Promise<void> {
     const { specification, scenario } = this.#run
     const network = this.#network
@@ -236,7 +239,7 @@ class Runner {
     const length = this.#lines.length
     try {
       const verdict = await atRest(nodes, this.#history)
-      // The verdict says what is wrong, so the story does not need the calls that led to it.
+      // Remove the calls that `atRest` made from the transcript, because its verdict already describes the problem.
       this.#lines.length = length
       if (verdict !== true) this.#fail({ kind: 'rest', text: verdict }, line)
     } catch (error) {
@@ -351,27 +354,30 @@ class Runner {
     return line
   }
 
-  /** Keeps the first flaw, with the story up to this moment. */
+  /** Records the first violation, with the transcript up to this moment. */
   #fail(flaw: Flaw, line?: StoryLine): void {
     this.#failure ??= { ...flaw, transcript: storyOf(this.#lines, line, flaw) }
   }
 }
 
-/** Whether an error shows a mistake in the code, whatever the faults of the network. */
+/** Whether an error code indicates a bug in the checked code, which no network fault can explain. */
 function isBug(code: CallErrorCode): boolean {
   return code === 'TooManyHops' || (dependsOnCode(code) && code !== 'Disallowed')
 }
 
-/** What the check knows about one node of its network. */
+/** The check's record of one node: its versions, and whether it is up and connected. */
 class CheckedNode {
   readonly life: Life
   isUp = true
   isConnected = true
-  /** When the node stopped running each version. */
+  /** For each version, the time at which the node stopped running it. */
   readonly #leftMs = new Map<number, number>()
   readonly #found = new Map<Contract, readonly number[]>()
 
-  /** @param known the version of some contracts. Other contracts are recognized by their methods, because each bundle has its own copies. */
+  /**
+   * @param known maps contracts to their versions, where these are known. Other contracts are recognized by their methods, because each
+   *   bundle has its own copies.
+   */
   constructor(
     readonly name: string,
     readonly versions: Versions,
@@ -381,7 +387,7 @@ class CheckedNode {
     this.life = new Life({ versions }, start)
   }
 
-  /** Returns the newest served version that has a contract. */
+  /** Returns the newest served version that has the given contract. */
   versionFor(contract: Contract): number | undefined {
     return this.versionsWith(contract).findLast(version => this.life.serves(version))
   }
@@ -398,7 +404,7 @@ class CheckedNode {
     return Math.max(...this.versionsWith(contract).map(timeOf))
   }
 
-  /** Takes a step that `life` allows. `life` has changed when this method returns its promise. */
+  /** Applies an event, such as an upgrade, that `life` allows. `life` is updated synchronously, before the returned promise settles. */
   switch(step: LifeEvent, network: TestNetwork): Promise<void> {
     const { life } = this
     const { low, current } = life
@@ -419,7 +425,7 @@ class CheckedNode {
     const exact = this.known.get(contract) ?? all.find(version => contractOf(this, version) === contract)
     if (exact !== undefined) return all.filter(version => revisions[version - 1] === revisions[exact - 1])
     const alike = all.filter(version => areSameContracts(contractOf(this, version), contract))
-    // The versions around a derived upgrade often differ only in their types.
+    // Prefer the versions whose types match too, because the versions before and after a derived upgrade often have the same methods.
     const same = alike.filter(version => haveSameTypes(contractOf(this, version), contract))
     return same.length > 0 ? same : alike
   }

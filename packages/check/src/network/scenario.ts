@@ -3,35 +3,38 @@ import { newcomer, type NetworkSpecification } from '../network-specification.js
 import { between, pick, pickWeighted, type Random } from '../random.js'
 import type { Versions } from '../versions.js'
 
-/** Something that happens to a network. A run skips an event that is impossible at its moment. */
+/** An event in a test network, such as a client's action or a crash. A run skips an event that is impossible when it is due. */
 export type NetworkEvent =
   | { readonly kind: 'action'; readonly name: string; readonly number: number }
   | { readonly kind: 'switch'; readonly node: string; readonly step: LifeEvent }
   | { readonly kind: 'crash' | 'restart' | 'disconnect' | 'reconnect' | 'join' | 'remove'; readonly node: string }
   | { readonly kind: 'rest' }
 
-/** An event and the pause before it. The seed decides all choices until the next step. */
+/** An event, and the pause before it. The seed determines all random choices until the next step. */
 export type NetworkStep = NetworkEvent & { readonly pauseMs: number; readonly seed: number }
 
-/** The plan of one history of a network. The network comes to rest after the last step. */
+/** The planned steps of one history with several nodes. After the last step, the check ends all faults and calls `atRest`. */
 export interface Scenario {
   /** The version with which the nodes of the checked class begin. */
   readonly start: number
-  /** Whether these nodes serve the next version from the beginning. */
+  /** Whether the nodes of the checked class also serve the next version from the start. */
   readonly isIntroduced: boolean
   readonly slowShare: number
   readonly clocksAheadMs: Readonly<Record<string, number>>
   readonly steps: readonly NetworkStep[]
 }
 
-/** The pauses of one history: calls in the same millisecond, calls that follow each other, or calls with timers in between. */
+/**
+ * The sets of pauses between steps, of which each history uses one. They produce simultaneous calls, calls in quick succession, or calls
+ * between which timers fire.
+ */
 const paces = [
   [0, 0, 0, 0, 3, 20],
   [0, 2, 10, 25, 50, 200],
   [0, 5, 30, 30, 300, 2000, 6000]
 ]
 
-/** Generates a scenario. Each one leaves out some actions and faults, so that the others meet more often (swarm testing). */
+/** Generates a scenario. Each one leaves out some actions and faults, so that the remaining ones interact more often (swarm testing). */
 export function generateScenario(versions: Versions, network: NetworkSpecification, random: Random): Scenario {
   const previous = Math.max(versions.length - 1, 1)
   const start = pick([1, previous, previous, versions.length], random)
@@ -144,7 +147,7 @@ export async function shrinkScenario(
   await attempt({ steps: scenario.steps.map(step => ({ ...step, pauseMs: Math.min(step.pauseMs, 50) })) })
 }
 
-/** Removes steps. The later steps keep their times, and so their order with timers and messages. */
+/** Removes steps, and adds their pauses to the next step. So later steps keep their times, and their order relative to timers and messages. */
 function withoutSteps(steps: readonly NetworkStep[], from: number, count: number): readonly NetworkStep[] {
   const pauseMs = steps.slice(from, from + count + 1).reduce((sum, step) => sum + step.pauseMs, 0)
   return steps.toSpliced(from, count).map((step, i) => (i === from ? { ...step, pauseMs } : step))

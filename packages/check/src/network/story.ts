@@ -4,17 +4,17 @@ import { flawLines } from '../history/result.js'
 import { nameOf } from '../reference/calls.js'
 import { show } from '../plain-values.js'
 
-/** One line of a story. The text of a client's call grows when the call ends. */
+/** One line in the transcript of a network history. For a client's call, the result is appended when the call ends. */
 export interface StoryLine {
   readonly atMs: number
   what: string | NodeCall
 }
 
-/** The caller of the calls that `atRest` makes. A story shows such a call only if it is wrong. */
+/** The caller name for the calls that `atRest` makes. The transcript shows such a call only if it caused the failure. */
 export const restCaller = 'atRest'
 const nodeCallsMax = 24
 
-/** Formats a failed history of a network. It has all events and clients' calls, and the calls between nodes that most likely matter. */
+/** Formats a failed history of a network. The transcript lists all events and clients' calls, and the calls between nodes that most likely matter. */
 export function storyOf(lines: readonly StoryLine[], wrong: StoryLine | undefined, flaw: Flaw): string {
   const nodeCalls = lines.flatMap(({ what }) => (typeof what === 'string' ? [] : [what]))
   const timers = new Set(nodeCalls.filter(({ kind }) => kind === 'timer').map(({ method }) => method))
@@ -25,7 +25,7 @@ export function storyOf(lines: readonly StoryLine[], wrong: StoryLine | undefine
   const isNew = (text: string): boolean => seen.size < seen.add(text).size
   const distinct = nodeCalls.filter(call => (call.error === undefined && !isOfTimer(call)) || isNew(wordsOf(call)))
   const chosen = distinct.length <= nodeCallsMax / 3 ? distinct : distinct.filter(call => !isRoutine(call))
-  // A query between nodes changes nothing, so those before the wrong line rarely explain it.
+  // Hide the queries between nodes that precede the failing line. A query changes nothing, so it rarely explains the failure.
   const earlier = new Set(lines.slice(0, wrong && lines.indexOf(wrong)).map(({ what }) => what))
   const shown = new Set(
     chosen.filter(call => chosen === distinct || call.kind !== 'query' || !earlier.has(call)).slice(-nodeCallsMax)

@@ -28,13 +28,16 @@ export function showAnswer(answer: Answer): string {
   return isError(answer) ? `${answer.code} (${answer.message})` : show(answer.value)
 }
 
-/** Formats two different answers so that the difference is visible. */
+/** Formats two different responses so that the difference is visible. */
 export function showAnswers(expected: Answer, actual: Answer): { readonly expected: string; readonly actual: string } {
   if (isError(expected) || isError(actual)) return { expected: showAnswer(expected), actual: showAnswer(actual) }
   return showDifference(expected.value, actual.value)
 }
 
-/** Compares two answers. Errors are equal if their codes are equal. An answer that needs a peer is unknown, and fits any other. */
+/**
+ * Compares two responses. Errors are equal if their codes are equal. If a call failed because it needs another peer, its real response is
+ * unknown, so it matches any response.
+ */
 export function sameAnswer(a: Answer, b: Answer): boolean {
   if (needsPeer(a) || needsPeer(b)) return true
   if (isError(a) || isError(b)) return isError(a) && isError(b) && a.code === b.code

@@ -12,7 +12,7 @@ export type EquivalentSource = (target: EquivalentTarget) => readonly Equivalent
 /**
  * Searches for calls at this version that reproduce a change made at another version. Shadow methods (`$m`) normally supply these calls,
  * but a `direct` simulation object has no shadow methods. The search tries making no call, the original call, and some sample calls. If
- * none fits, it returns `undefined`, and the answers of later versions cannot be predicted.
+ * none fits, it returns `undefined`, and the responses of later versions cannot be predicted.
  */
 export async function equivalentOf(
   target: EquivalentTarget,
@@ -39,7 +39,7 @@ export async function validated(
   return checked === undefined || checked.issues !== undefined ? args : checked.value
 }
 
-/** Runs calls on a copy of an object, one after the other. Returns `undefined` if one of them fails. */
+/** Runs calls on a copy of an object, sequentially. Returns `undefined` if one of them fails. */
 export async function runAll(
   from: ReferenceObject,
   calls: readonly Equivalent[],
@@ -89,7 +89,10 @@ export async function assertEquivalent(
   assertResults(calls, executed, what)
 }
 
-/** Checks that a shadow method has stated the results that its calls really give. @param what describes the calls for the message */
+/**
+ * Checks that the results that a shadow method (`$m`) has declared for its calls equal their actual results.
+ * @param what describes the calls for the message
+ */
 export function assertResults(calls: readonly Equivalent[], executed: readonly Executed[], what: string): void {
   for (const [i, { result, method }] of calls.entries()) {
     const real = executed[i]?.result

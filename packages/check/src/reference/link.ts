@@ -11,7 +11,7 @@ export type Side = 'old' | 'new'
 export interface Executed {
   readonly method: string
   readonly args: readonly unknown[]
-  /** The arguments before their validator has changed them. */
+  /** The arguments as the caller sent them, before the validator transformed them. */
   readonly givenArgs: readonly unknown[]
   readonly result: unknown
   readonly before: MemoryState
@@ -76,7 +76,7 @@ export class Link {
   /**
    * Computes the state value that the other version should have after a command ran at the version `side`.
    *
-   * @throws Flawed if the specification's function throws
+   * @throws ViolationError if the specification's function throws
    */
   async shadow(side: Side, call: Executed, other: unknown): Promise<unknown> {
     const shadow = (this.#specification.init.shadows[side] as Readonly<Record<string, ErasedShadow>>)[call.method]

@@ -50,7 +50,7 @@ export class MemoryState {
     return this.size === other.size && [...this.#committed.entries].every(isSame)
   }
 
-  /** The length of all keys and values. */
+  /** The total size of all keys and values, in bytes. */
   get bytes(): number {
     let bytes = 0
     for (const [key, value] of this.#committed.entries) bytes += key.length + (value?.length ?? 0)
@@ -103,7 +103,7 @@ function accessTo(layers: readonly Layer[], written?: Layer, onWrite?: (key: Byt
         close: async () => undefined
       }
     },
-    // No operation in memory can be interrupted.
+    // These hooks do nothing, because an operation in memory cannot be interrupted.
     begin: () => undefined,
     end: () => undefined
   }
@@ -118,7 +118,7 @@ export function valueOf(bytes: Buffer): unknown {
   }
 }
 
-/** Returns a key with the names of its sublevels, such as `rooms/a`. */
+/** Formats a key together with the names of its sublevels, such as `rooms/a`. */
 export function nameOfKey(key: ByteKey): string {
   const { names, rest } = pathOf(key)
   return [...names, toBytes(rest).toString('utf8')].join('/')

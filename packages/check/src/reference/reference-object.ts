@@ -26,17 +26,17 @@ import { MemoryState } from './memory-state.js'
 
 const noPeers = 'a history of one node reaches no peer'
 
-/** Returns the error of each call to a peer in a history of one node. */
+/** Creates the error with which every call to another peer fails in a single-node history. */
 export function peerUnreachable(): CallError {
   return new CallError('Unreachable', { message: noPeers })
 }
 
-/** Whether a call has failed because it asks a peer. Only a network can judge such a call. */
+/** Whether a call has failed because it calls another peer. Only a history with several nodes can verify such a call. */
 export function needsPeer(answer: Answer): boolean {
   return isError(answer) && answer.code === 'Failed' && answer.message.includes(noPeers)
 }
 
-/** Returns the members in a history of one node. */
+/** Returns the members that `ctx.members` lists in a single-node history. */
 export function membersOf({ members }: CheckedClass): readonly ClassMembers[] {
   return [{ names: 'any', members: members.map(id => ({ id, labels: {}, groups: [], isReachable: true })) }]
 }
@@ -54,7 +54,7 @@ export interface RequestMoment {
   readonly now: number
   readonly seed: number
   readonly caller: string
-  /** The HTTP headers that the opening calls have left, such as a cookie. The names are in lower case. */
+  /** The HTTP headers that result from the author's opening calls, such as a cookie. The names are in lower case. */
   readonly headers?: Readonly<Record<string, string>> | undefined
 }
 
@@ -74,8 +74,8 @@ export async function answerOf(call: Promise<unknown>): Promise<Answer> {
 }
 
 /**
- * Runs a class on its own, without any upgrade, to produce the expected answers. The checked object must give the same answers at this
- * class's version.
+ * Runs a class on its own, without any upgrade, to produce the expected responses. The object under test must give the same responses at
+ * this class's version.
  */
 export class ReferenceObject {
   readonly #definition: CheckedClass
@@ -116,7 +116,7 @@ export class ReferenceObject {
     this.#state = state
   }
 
-  /** Runs a call. If it fails, it changes nothing. A query cannot write. The browser gets the headers of a success. */
+  /** Runs a call. A failed call changes nothing, and a query cannot write. If the call succeeds, `browser` receives the response headers. */
   call(method: string, args: readonly unknown[], moment: RequestMoment, browser?: TestBrowser): Promise<Answer> {
     return answerOf(this.#call(method, args, moment, browser))
   }
@@ -162,7 +162,7 @@ export class ReferenceObject {
         return new Configs(exampleConfig).of({ ...facade, config })
       },
       state,
-      // Creating a signal takes longer than most methods, and few methods use it.
+      // Create the signal lazily. Creating it takes longer than running most methods, and few methods use it.
       get signal() {
         return new AbortController().signal
       },

@@ -19,8 +19,8 @@ import type { Call } from './calls.js'
 export type Observed = (revision: number) => readonly Equivalent[] | 'opaque' | undefined
 
 /**
- * A copy of a version's state, converted to a plain value and back by the specification's view. The copy must give the same answers as the
- * original.
+ * A copy of a version's state, converted to a plain value and back by the specification's view. The copy must give the same responses as
+ * the original.
  */
 export interface Rewritten {
   readonly revision: number
@@ -29,9 +29,9 @@ export interface Rewritten {
 }
 
 /**
- * Predicts the correct answers of every version (R9). The real class of each version runs on its own state. After each command, the
- * functions of the specifications update the states of all other versions. A command ends the predictions beyond an upgrade without a
- * specification. For a derived upgrade, the `DerivedOracle` then fills them in again.
+ * Predicts the correct responses of every version (R9). The real class of each version runs on its own state. After each command, the
+ * functions of the specifications update the states of all other versions. If an upgrade has no specification, the versions on its other
+ * side become unpredictable after a command. For a derived upgrade, the `DerivedOracle` then restores their expected states.
  */
 export class Reference {
   readonly #lineage: Lineage
@@ -122,13 +122,13 @@ export class Reference {
     this.#unknown.delete(revision)
   }
 
-  /** Takes an object as the expected state of a revision. */
+  /** Sets the object that holds the expected state of a revision. */
   adopt(revision: number, object: ReferenceObject): void {
     this.#members.set(revision, object)
     this.#unknown.delete(revision)
   }
 
-  /** Ends the predictions for the revision `from`, and for all revisions beyond it in this direction. */
+  /** Stops predicting the revision `from`, and all newer (`direction` 1) or older (`direction` -1) revisions. */
   forget(from: number, direction: -1 | 1): void {
     for (const revision of this.#members.keys()) {
       if ((revision - from) * direction < 0) continue
@@ -153,7 +153,7 @@ export class Reference {
     return link.refusal(side, method, args, await link.read('old', old.state), await link.read('new', next.state))
   }
 
-  /** @returns `undefined` if the answers of the version cannot be predicted */
+  /** Returns the correct response to a query, or `undefined` if the responses of its version cannot be predicted. */
   async ask({ version, method, args }: Call, moment: RequestMoment): Promise<Answer | undefined> {
     return this.#members.get(this.revisionOf(version))?.call(method, args, moment)
   }
@@ -161,7 +161,7 @@ export class Reference {
   /**
    * Runs a call at one version, and updates the states of all other versions.
    *
-   * @throws Flawed if the specification is wrong, or if the changes made by the checked code differ from the specified ones
+   * @throws ViolationError if the specification is wrong, or if the changes made by the checked code differ from the specified ones
    */
   async call(
     { version, method, args }: Call,
@@ -238,7 +238,10 @@ export class Reference {
     await this.#runShadows(next, direction, equivalent ?? (await equivalentOf(target, this.#samples)), moment, observed)
   }
 
-  /** Repeats an old command at the new class of a derived upgrade. Otherwise old callers would end the check of a later specification. */
+  /**
+   * Converts an old command, and runs it on the new class of a derived upgrade. Otherwise an old command would make all later versions
+   * unpredictable, and their specifications would go unchecked.
+   */
   async #passDerived(
     revision: number,
     calls: readonly Executed[] | undefined,

@@ -33,7 +33,7 @@ function readableFor({ versions, specifications }: Modules): readonly string[] {
 export class WorkerExaminer implements Examiner {
   specified!: Specified
   readonly #worker: ReturnType<typeof forkConfined>
-  /** The answer to the last message. Callers wait for it before they ask again. */
+  /** The reply to the last message. Callers wait for it before they send the next request. */
   #answer = Promise.withResolvers<unknown>()
   #isClosed = false
   #attempts: readonly string[] = []
@@ -51,7 +51,7 @@ export class WorkerExaminer implements Examiner {
   }
 
   /**
-   * Starts a restricted process that checks modules. If their code ends the process or hangs, the examiner's methods throw InstarError
+   * Starts a restricted process that checks modules. If their code ends the process or hangs, the checker's methods throw InstarError
    * `HostFailed`.
    *
    * @throws TypeError if the modules cannot be checked
@@ -127,7 +127,7 @@ export interface WorkerData {
   readonly folder: string
 }
 
-/** What the specifications cover. */
+/** Which versions lack a specification, and whether the specifications define a network. */
 export interface Specified {
   /** The versions that need a specification and have none. */
   readonly unspecified: readonly number[]
@@ -136,7 +136,7 @@ export interface Specified {
 
 export type Request = { readonly what: 'examine' | 'explain'; readonly unit: Unit }
 
-/** The process answers its {@link WorkerData} first, and then one request at a time. */
+/** A worker's reply. The worker first replies to its {@link WorkerData}, and then to one request at a time. */
 export type Reply =
   | { readonly answer: Specified | Examined | CheckFailure | undefined }
   /** The modules cannot be checked. The value is an error message for the author. */

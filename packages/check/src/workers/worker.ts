@@ -44,7 +44,7 @@ process.once('disconnect', () => process.exit())
 process.once('uncaughtException', thrown => {
   send({ uncaught: describeFailure(thrown, attempts) }, () => process.exit(1))
 })
-// As in a host, the code need not await each of its calls to other peers.
+// Ignore the failure of a call to another peer that the author's code has not awaited. A real host ignores it too.
 process.on('unhandledRejection', reason => {
   if (!isErrorOfIgnoredCall(reason)) throw reason
 })

@@ -8,7 +8,7 @@ export interface Checked {
   readonly specifications: readonly Specification[]
 }
 
-/** An upgrade with a mistake, and the same upgrade without it. */
+/** A test case for the upgrade checker: an upgrade with a deliberate mistake, and the same upgrade without it. */
 export interface Mistake {
   readonly planted: string
   /** What a generated test must contain to reveal the mistake. Absent if ordinary calls and events are enough. */

@@ -16,10 +16,13 @@ async function load(file: string): Promise<Mistake> {
 const kindOf = ({ found }: Mistake) => [found.kind].flat()[0]
 const selected = draw('planted mistakes', mistakes, kindOf, each => each.needs)
 
-/** With the default time limit, the result would depend on the speed of the machine. */
+/** A generous time limit for each check. With the default limit, a slow machine could stop before it finds the mistake. */
 const timeMs = 600_000
 
-/** Checks one half of the mistakes. Each half has its own test file, because test files run in parallel. */
+/**
+ * Declares tests that the checker finds each mistake in one half of the corpus. Each half has its own test file, so that the halves run in
+ * parallel.
+ */
 export function findsEvery(half: 'first' | 'second'): void {
   const middle = Math.ceil(selected.length / 2)
   const these = half === 'first' ? selected.slice(0, middle) : selected.slice(middle)

@@ -56,7 +56,7 @@ class Locking extends Notes {
   }
 }
 
-/** Keeps every note, and shows the last one. */
+/** Saves a note, and also adds a history entry under a random key. `get` returns the note that was saved last. */
 class Appending extends Notes {
   override async save(id: string, note: Fields): Promise<void> {
     await super.save(`${id}-${this.ctx.random()}`, (await this.get(id)) ?? note)
@@ -265,7 +265,7 @@ export const wrong: Readonly<Record<string, Checked & { readonly kind: FlawKind;
   }
 }
 
-/** An upgrade without a mistake, of which the check cannot reach all parts. */
+/** A correct upgrade with two parts that the checker cannot test: `drafts` is never stored, and `future.clear` always refuses. */
 export const withGaps: Checked = {
   versions: [
     plain,

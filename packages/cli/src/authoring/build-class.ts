@@ -31,7 +31,10 @@ export async function inspectClass(built: BuiltBundle, entry: string): Promise<B
   }
 }
 
-/** Completes a bundle with the result of its inspection, and with its assets. @param path the inspected copy of the bundle's module */
+/**
+ * Combines a bundle with the result of its inspection, and builds its program files and assets.
+ * @param path the temporary copy of the bundle's module that was inspected
+ */
 export async function toBuiltClass(
   code: BuiltBundle,
   entry: string,
@@ -64,10 +67,10 @@ export class PublishedClasses {
   readonly #log: VersionLog
   readonly #dataDirectory: string
   readonly #fetch: ((bundle: string) => Promise<void>) | undefined
-  /** The result for each module, because each inspection starts a process. */
+  /** Caches the result for each module, because each inspection starts a process. */
   readonly #inspected = new Map<string, Promise<Pick<BuiltClass, 'built' | 'facts'>>>()
 
-  /** @param fetch lets the peer download a bundle that it lacks */
+  /** @param fetch makes the local peer download a bundle that it lacks */
   constructor(log: VersionLog, dataDirectory: string, fetch?: (bundle: string) => Promise<void>) {
     this.#fetch = fetch
     this.#log = log
@@ -91,7 +94,8 @@ export class PublishedClasses {
     const { built, facts } = await this.#inspect(found, source)
     return withoutUpgrade({
       built,
-      // A peer that has run this code must not wait for an update of Instar before it reverts to it.
+      // Keep the features (`uses`) that the published descriptor lists. Otherwise a peer that has already run this code might need an
+      // update of Instar before it could revert to it.
       facts: { ...facts, uses },
       builtProgram,
       publishedCalls: calls,
@@ -100,10 +104,13 @@ export class PublishedClasses {
     })
   }
 
-  /** Begins to read the newest programs that the peer has. A release needs the one that it replaces, and can build its files meanwhile. */
+  /**
+   * Starts to inspect the programs of the newest version in the background. A release needs the program that it replaces, and can build its
+   * own files meanwhile.
+   */
   readProgramsAhead(): void {
     for (const [name, each] of classesAt(this.#log, this.#log.length))
-      // `at` tries again, and reports the error.
+      // Ignoring an error here is safe, because `at` retries the inspection and reports the error.
       if (each.program !== undefined)
         this.#inspect(each, `${name} at version ${this.#log.length}`).catch(() => undefined)
   }

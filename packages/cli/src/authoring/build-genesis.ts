@@ -50,7 +50,10 @@ export interface Genesis {
 
 type GenesisClass = BuiltClass & Pick<ClassUpgrade, 'calls'>
 
-/** Checks the classes of version 1. No files are written until the caller runs the returned `write` function. */
+/**
+ * Validates the classes of a new network's version 1, and prepares its descriptor. No files are written until the caller runs the returned
+ * `write` function.
+ */
 export function buildGenesis(init: GenesisInit): Genesis {
   const classes: GenesisClass[] = []
   for (const { name, module } of init.modules) {
@@ -90,7 +93,7 @@ export function buildGenesis(init: GenesisInit): Genesis {
       ...stepsOf(classes),
       classes: classes.map(each => genesisClass(each, init))
     })
-  // The network has no id yet, and the check needs none.
+  // The network has no id yet, so use a placeholder. This check does not depend on the id.
   assertCallsServed(appendVersion([], descriptor('0'.repeat(64))), [])
   return {
     classes: classes.map(each => each.facts.newClass),

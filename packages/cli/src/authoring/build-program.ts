@@ -47,7 +47,10 @@ export async function buildProgram(facts: ProgramFacts, module: string): Promise
   return { program, bundles: [...bundles.values()], steps: stepFilesOf(program, [...bundles.values()]), hints }
 }
 
-/** Replaces the main files of a program that has one platform with a folder. @throws InstarError `BundleBuildFailed` */
+/**
+ * Builds a new release of a single-platform program: it keeps the `earlier` settings, and takes the main files from `folder`.
+ * @throws InstarError `BundleBuildFailed`
+ */
 export async function buildProgramFolder(earlier: Program, folder: string): Promise<BuiltProgram> {
   const read = await readPublicFiles(folder)
   const [platform = 'any'] = Object.keys(earlier.files)
@@ -61,7 +64,7 @@ export async function buildProgramFolder(earlier: Program, folder: string): Prom
   }
 }
 
-/** Checks the commands of all processes that have these files. */
+/** Checks that the commands of every process that uses this bundle are runnable. */
 function assertCommands(program: Program, read: ProgramFiles, source: string): void {
   const { migrate, reverse, onUpgrade, rehearse, settled } = program
   for (const process of processesOf(program)) {
@@ -75,7 +78,10 @@ function assertCommands(program: Program, read: ProgramFiles, source: string): v
   }
 }
 
-/** These commands run rarely, so a missing file would otherwise show only when a rollback needs it. */
+/**
+ * Returns the commands that save and restore data. The build checks them too, because a missing file would otherwise be noticed only during
+ * a rollback.
+ */
 function restoreCommandsOf(program: Pick<Program, 'volumes' | 'afterRestore'>): Array<string[] | undefined> {
   const ofDatabases = databasesOf(program).flatMap(([, each]) =>
     each.kind === 'database' ? [each.save, each.restore] : []
@@ -83,7 +89,7 @@ function restoreCommandsOf(program: Pick<Program, 'volumes' | 'afterRestore'>): 
   return [program.afterRestore, ...ofDatabases]
 }
 
-/** Reads a program's files, and refuses the data of a peer among them, because all members get the bundle. */
+/** Reads a program's files. Refuses a folder that contains a peer's adopted data, because all members would receive that data in the bundle. */
 async function readPublicFiles(folder: string, module?: string): Promise<ProgramFiles> {
   const { readProgramFiles } = await import('@instar/bundler')
   const read = await readProgramFiles(folder, module)
@@ -123,7 +129,7 @@ export function unusedFoldersOf(program: Program): string[] {
   return foldersOf(program).filter(name => !text.includes(`{${name}}`) && mounts.every(each => each.volume !== name))
 }
 
-/** An unused volume is no error, because a link in the data folder can lead into it. */
+/** Warns of volumes that no command uses. This is not an error, because a symbolic link in the data folder can point into the volume. */
 function volumeHints(program: Program): string[] {
   return unusedFoldersOf(program).map(
     name => `No command uses the volume ${name}. Check its name, or pass {${name}} to the program.`
@@ -143,7 +149,7 @@ function someOf(paths: readonly string[]): string {
   return paths.slice(0, 3).join(', ') + (paths.length > 3 ? ` and ${plural(paths.length - 3, 'more file')}` : '')
 }
 
-/** A path without its first slash looks like a command. */
+/** Warns of a `--ready` or `--settled` check that is a single word. It runs as a command, but may be an HTTP path without its leading slash. */
 function checkHints({ ready, settled }: Program): string[] {
   return Object.entries({ ready, settled }).flatMap(([name, check]) => {
     const [word = '', ...rest] = Array.isArray(check) ? check : []

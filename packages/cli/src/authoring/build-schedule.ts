@@ -16,8 +16,7 @@ import type { Io } from '../io.js'
 import type { WrittenPart, WrittenStrategy } from '../options/schedule.js'
 import { inputsOf, type Situation } from './situation.js'
 
-/** A scheduling strategy in descriptor format, and the bundles of its scheduling functions. */
-/** Runs the scheduling functions of this command. */
+/** The sandbox in which this CLI process runs all scheduling functions. */
 export const sandbox = new ScheduleSandbox()
 
 /**

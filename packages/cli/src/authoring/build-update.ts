@@ -17,7 +17,7 @@ import { buildSchedule, flawOfSchedule } from './build-schedule.js'
 import type { BuiltUpgrade, NetworkView } from './build-upgrade.js'
 
 /**
- * Builds the next version as an update of Instar. Runs nothing of the archives, and writes no files.
+ * Builds the next version as an update of Instar. Runs no code from the archives, and writes no files.
  *
  * @param paths the archives of `npm run pack server`, one for each platform
  * @throws InstarError BadInput, BundleBuildFailed
@@ -52,7 +52,7 @@ export async function buildUpdate(
     title: options.title ?? `Instar ${release}`,
     notes: options.notes,
     createdAt: new Date(nowMs).toISOString(),
-    // Peers that do not update must be able to pass this version.
+    // Require only the release of Instar that version 1 requires, so that peers that do not update can still advance past this version.
     runtime: entryOf(log, 1).descriptor.runtime,
     supersedes: [],
     instar: { release, files, schedule, stableMs },
@@ -78,7 +78,7 @@ export async function buildUpdate(
 
 /** Names a change of Node that programs would get. */
 export function nodeHints(log: NetworkView['log'], from: string, to: string): string[] {
-  // Members may still run any earlier version.
+  // Search all versions, because members may still run any earlier one.
   const users = log.flatMap(each => each.descriptor.classes).filter(each => JSON.stringify(each).includes('{node}'))
   if (users.length === 0 || from === to) return []
   return [

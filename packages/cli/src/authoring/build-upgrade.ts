@@ -51,7 +51,10 @@ export interface BuiltUpgrade extends Draft {
   readonly proposal: Proposal
 }
 
-/** Checks the schedules of a draft against the signed groups, and adds the proposal. Writes no files. @throws InstarError BadInput */
+/**
+ * Checks that the schedules of a draft are feasible with the network's groups, and creates the proposal for the draft. Writes no files.
+ * @throws InstarError BadInput
+ */
 export async function proposeDraft(draft: Draft, trust: ReadTrust): Promise<BuiltUpgrade> {
   const { admissionOf, propose } = await import('@instar/signer')
   const { descriptor, log, bundles } = draft

@@ -43,7 +43,10 @@ async function readCheckRecord(out: string, bundle: string): Promise<CheckRecord
   return record?.format === 1 && record.bundle === bundle ? (record as CheckRecord) : undefined
 }
 
-/** Returns the newest record of a bundle. The default folder counts too, because an author may give `--out` only to the build. */
+/**
+ * Returns the newest check record of a bundle. Also searches the default proposal folder, because an author may pass `--out` to the build
+ * but not to the check.
+ */
 async function findCheckRecord(bundle: string, folder: string, cwd: string): Promise<CheckRecord | undefined> {
   const beside = await readCheckRecord(folder, bundle)
   const other = await readCheckRecord(resolve(cwd, defaultProposalFolder), bundle)

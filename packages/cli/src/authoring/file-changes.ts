@@ -71,7 +71,7 @@ export async function fileChangesOf(
   }: {
     readonly descriptor: Descriptor
     readonly log: VersionLog
-    /** The versions that live peers run. Peers that are behind get all changes since their version, so these are listed too. */
+    /** The versions that live peers run. A peer on an older version receives all changes since that version, so those changes are listed too. */
     readonly liveVersions?: readonly number[]
     readonly programFiles: ReadonlyArray<{ readonly bundle: string; readonly manifest: Manifest | undefined }>
   },
@@ -116,7 +116,7 @@ export async function fileChangesOf(
   return all
 }
 
-/** Like {@link fileChangesOf}, for the bundles beside a proposal. @param path the file of the proposal */
+/** Like {@link fileChangesOf}, but reads the new bundles from the folder of a proposal. @param path the file of the proposal */
 export async function proposedFileChanges(
   proposal: Proposal,
   path: string,
@@ -144,7 +144,7 @@ async function publishedManifest(id: string, options: PeerOptions, io: Io): Prom
     await withPeer(options, io, client => maybeFetchBundle(client, id, options.timeout, io), 'endless')
     bytes = await manifestBytesIn(folder, id)
   }
-  // The peer has validated these bytes, and a signed version names their hash.
+  // The cast is safe: the peer has validated these bytes, and a signed version contains their hash.
   return bytes && (JSON.parse(bytes.toString()) as Manifest)
 }
 
@@ -153,14 +153,14 @@ async function manifestBytesIn(folder: string, id: string): Promise<Buffer | und
   return bytes !== undefined && hash('sha256', bytes) === id ? bytes : undefined
 }
 
-/** Returns the manifest in the folder of a bundle, if it has this id. */
+/** Reads the manifest in the folder of a bundle. Returns undefined if it is missing or invalid, or if its hash is not `id`. */
 export async function manifestIn(folder: string, id: string): Promise<Manifest | undefined> {
   const bytes = await manifestBytesIn(folder, id)
   const parsed = bytes && parseManifest(bytes)
   return parsed?.verdict === 'accept' ? parsed.value : undefined
 }
 
-/** Lists the changed files, and sums them up by folder if there are many. */
+/** Formats the changed files as lines of text, and summarises them by folder if there are many. */
 export function fileChangesText(all: readonly FileChanges[], output: Pick<Output, 'style'>): string[] {
   return all.flatMap(changes => {
     const { className, process = className, platform, since, warning } = changes
@@ -180,7 +180,10 @@ const rowsMax = 20
 /** A file, or a folder with the changed paths below it. */
 type Row = readonly [name: string, paths: readonly string[]]
 
-/** Always shows the top level. It then opens the folders with the fewest changes first, so that a stray file stands out beside a new library. */
+/**
+ * Summarises paths as a short list of files and folders. The top level is always shown. Folders with the fewest changes are expanded first,
+ * so that a stray file stands out beside a large new library.
+ */
 function summedUp(paths: readonly string[]): string[] {
   const top = rowsBelow(['', paths])
   const loose = paths.filter(path => !path.includes('/'))

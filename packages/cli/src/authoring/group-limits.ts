@@ -5,13 +5,13 @@ import { trialMs, type PlannedPeer, type RollOutInit, type Wait } from './planne
 interface CountedGroup {
   readonly group: Group
   readonly index: number
-  /** The members that are silent or on trial, in the order of the group. Trials that have ended are removed at the next look. */
+  /** The members that are silent or on trial, in the group's order. The next call of `findWait` removes the members whose trial has ended. */
   down: Array<{ readonly peer: string; readonly position: number; readonly untilMs: number }>
   waitingCount: number
   lastEndMs: number
 }
 
-/** Applies the limits of groups to a simulated roll-out (§3). The time must not go back from one call to the next. */
+/** Applies the groups' limits on unavailable members to a simulated roll-out (§3). The simulated time must never decrease between calls. */
 export class GroupLimits {
   readonly #byPeer = new Map<string, Array<{ readonly counted: CountedGroup; readonly position: number }>>()
 
@@ -33,7 +33,7 @@ export class GroupLimits {
     }
   }
 
-  /** Returns the same text for all peers that are in the same groups. */
+  /** Returns a key that is equal for all peers that belong to the same groups. */
   keyOf(peer: string): string {
     return (
       this.#byPeer
@@ -43,7 +43,10 @@ export class GroupLimits {
     )
   }
 
-  /** Returns why a group keeps a peer from upgrading now. Marks the peer as approved if it needs that as the last member. */
+  /**
+   * Returns the reason why a group keeps a peer from upgrading now, or undefined. If the last member of a group needs an approval, marks it
+   * as approved.
+   */
   findWait(planned: PlannedPeer, nowMs: number): Wait | undefined {
     const { beforeLast } = planned.upgrade.schedule
     for (const { counted } of this.#byPeer.get(planned.peer) ?? []) {

@@ -1,10 +1,13 @@
-// A large network has too many peers to run the schedule for each of them in each round. This simulation asks each peer about once:
+// A large network has too many peers to evaluate the schedule for each of them in each round. This simulation evaluates it about once per
+// peer:
 //
-// 1. A `WaveLine` says when the waves give a peer its turn.
-// 2. The peer then joins a queue of similar peers, in the order of their places.
-// 3. The real conditions of the schedule, and the limits of the groups, decide for the first peer of each queue. The others wait behind it.
+// 1. A `WaveLine` determines when the waves allow a peer to upgrade.
+// 2. The peer then joins a queue of similar peers, in roll-out order.
+// 3. The schedule's other conditions and the groups' limits are evaluated only for the first peer of each queue. The other peers wait
+//    behind it.
 //
-// A scheduling function is slow, so its `go()` counts for a whole sample of peers. With `or`, each alternative has its own line and queues.
+// A scheduling function is slow, so its `go()` applies to a whole sample of similar peers. With `or`, each alternative has its own
+// `WaveLine` and queues.
 
 import {
   functionsOf,
@@ -37,13 +40,13 @@ import {
 } from './planned-peer.js'
 import { WaveLine } from './wave-line.js'
 
-/** Peers that leave in the order in which they have come. */
+/** A first-in, first-out queue of peers. */
 interface Queue {
   readonly peers: PlannedPeer[]
   nextIndex: number
 }
 
-/** Similar peers whose turn has come. `wait` and `isLimited` are those of the last peer that had to wait. */
+/** A queue of similar peers that the waves already allow to upgrade. `wait` and `isLimited` are copied from the last peer that had to wait. */
 interface TurnQueue extends Queue, Pick<PlannedPeer, 'wait' | 'isLimited'> {
   /** The strategy without its waves, or undefined if it has only waves. */
   readonly conditions: Strategy | undefined
@@ -51,7 +54,7 @@ interface TurnQueue extends Queue, Pick<PlannedPeer, 'wait' | 'isLimited'> {
   dueMs: number
 }
 
-/** One alternative of the schedule of one class. */
+/** One alternative (one side of an `or`) in the schedule of one class. */
 interface Alternative {
   readonly strategy: Strategy
   readonly readyMs: number
@@ -59,7 +62,7 @@ interface Alternative {
   readonly queues: Map<string, TurnQueue>
 }
 
-/** Commits can end a wait of `gradual` early. The simulation checks that at most this often. */
+/** Commits can shorten a wait of the `gradual` strategy. The simulation rechecks those waits at most this many times per roll-out. */
 const recountsMax = 1000
 
 /** Simulates a roll-out in about linear time. It writes its results into the planned peers. */
@@ -70,12 +73,12 @@ export class LargeRollOut {
   readonly #alternatives: Alternative[] = []
   readonly #samples: readonly Sample[]
   readonly #sampleByPeer = new Map<string, Sample>()
-  /** The samples for which each scheduling function has answered `go()`. */
+  /** The samples for which each scheduling function has returned `go()`. */
   readonly #allowed = new Map<CodeRef, Set<Sample>>()
-  /** The peers on trial, by the length of the trial. */
+  /** The peers on trial, grouped by the duration of their trial. */
   readonly #trials = new Map<number, Queue>()
   #nowMs: number
-  /** The last time at which a peer became ready or committed, or the latest time that a schedule has named. */
+  /** The time of the last progress: a peer became ready or committed. If a schedule names a later time, it is that time. */
   #progressMs: number
   #commitsCount = 0
   #isCutShort = false
@@ -109,7 +112,7 @@ export class LargeRollOut {
     return this.#alternatives.some(each => functionsOf(each.strategy).length > 0)
   }
 
-  /** Returns false if the simulation has ended early, because scheduling functions have taken too long. */
+  /** Runs the simulation. Returns false if it has ended early, because scheduling functions have taken too long. */
   async run(): Promise<boolean> {
     while (this.#nowMs < Infinity && !this.#isCutShort) {
       this.#endTrials()
@@ -122,7 +125,7 @@ export class LargeRollOut {
           if (queue.nextIndex === queue.peers.length) alternative.queues.delete(key)
         }
       }
-      // All decisions of one round see the same counts.
+      // Update the counts only after the round, so that all decisions of one round see the same counts.
       for (const planned of begun) this.#sampleOf(planned).begunCount++
       this.#nowMs = this.#nextMs()
     }
@@ -175,7 +178,7 @@ export class LargeRollOut {
     })
   }
 
-  /** Starts the peers of a queue, up to the first one that must wait. Adds them to `begun`. */
+  /** Starts the upgrades of the peers in a queue, until it reaches a peer that must wait. Adds the started peers to `begun`. */
   async #drain(queue: TurnQueue, begun: PlannedPeer[]): Promise<void> {
     const { conditions } = queue
     for (let next = headOf(queue); next !== undefined; next = queue.peers[++queue.nextIndex]) {
@@ -229,11 +232,11 @@ export class LargeRollOut {
     return decision
   }
 
-  /** Returns when to evaluate these parts of a schedule again. The present time stands for the next round. */
+  /** Returns the time at which to evaluate these parts of a schedule again. The current time means the next round. */
   #dueMs({ untilMs = 0 }: Wait, parts: readonly SimpleStrategy[], planned: PlannedPeer): number {
     const nowMs = this.#nowMs
     if (untilMs > nowMs) return untilMs
-    // `and` hides the end of one wait if another wait has none.
+    // With `and`, the combined wait has no end time if any part lacks one. So compute the earliest time from the parts themselves.
     const namedMs = Math.max(...parts.map(part => earliestMs(part, planned)))
     this.#progressMs = Math.max(this.#progressMs, namedMs)
     if (namedMs > nowMs) return namedMs
@@ -241,7 +244,8 @@ export class LargeRollOut {
     const times = parts.map(part => {
       if (part.type === 'window') return isInWindow([part], nowMs) ? 0 : (nextOpeningMs([part], nowMs) ?? 0)
       if (part.type !== 'function') return 0
-      // A function can depend on the time without saying so. Ask it again after each trial at first, and later every hour.
+      // A scheduling function can depend on the time without returning an end for its wait. So run it again after each trial at first, and
+      // later every hour.
       const trialsCount = Math.floor(Math.max(idleMs, (nowMs - planned.readyMs) / 8) / trialMs(planned))
       return nowMs + Math.min(Math.max(1, trialsCount) * trialMs(planned), hourMs)
     })
@@ -259,7 +263,10 @@ export class LargeRollOut {
     return times.reduce((nextMs, ms) => (ms > this.#nowMs ? Math.min(nextMs, ms) : nextMs), Infinity)
   }
 
-  /** Gives each peer that has not begun the reason of its queue. A peer without a turn waits for the same cause as the peers ahead. */
+  /**
+   * Records a reason to wait for each peer that has not begun. A queued peer gets the reason of its queue. A peer that still waits for its
+   * wave gets the reason of the peers ahead of it.
+   */
   #explainWaits(): void {
     for (const { line, queues } of this.#alternatives) {
       const cause = [...queues.values()].find(each => !each.isLimited)?.wait
@@ -292,6 +299,6 @@ function withoutWaves(strategy: Strategy, peer: PeerFacts): Strategy | undefined
   if (strategy.type === 'firstThen')
     return withoutWaves(isInStage(strategy.peers, peer) ? strategy.first : strategy.others, peer)
   const conditions = partsOf(strategy).filter(({ type }) => !['eager', 'waves', 'canary', 'rolling'].includes(type))
-  // Without `eager`, conditions would get the default waves.
+  // Add `eager`, because a strategy with only conditions would get the default waves.
   return conditions.length === 0 ? undefined : { type: 'all', of: [...conditions, { type: 'eager' }] }
 }

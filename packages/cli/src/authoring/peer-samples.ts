@@ -1,9 +1,9 @@
 import { namedMax, placeSteps, stepOf, type PeerCount, type PeerFacts } from '@instar/core'
 import { takesPart } from './planned-peer.js'
 
-/** Similar peers, for which the first one stands. They begin and commit in their order. */
+/** A set of similar peers, which the simulation represents by the first one. The peers begin and commit in the order of the list. */
 export interface Sample {
-  /** The same for samples that differ only in their place. */
+  /** Samples have the same `kind` if they differ only in their roll-out position. */
   readonly kind: number
   readonly first: PeerFacts
   readonly peers: readonly string[]
@@ -11,14 +11,18 @@ export interface Sample {
   committedCount: number
 }
 
-/** Labels and groups multiply the kinds of peers by at most this factor. */
+/** Splitting by labels and groups may multiply the number of kinds of peers by at most this factor. */
 const kindsMax = 16
-/** Each sample costs at least one run of a scheduling function. With many kinds, a sample covers several of the `placeSteps`. */
+/**
+ * The target number of samples. Each sample costs at least one run of a scheduling function. If there are many kinds of peers, one sample
+ * covers several of the `placeSteps`.
+ */
 const samplesWanted = 120
 
 /**
- * Divides peers into a few samples. Built-in conditions count only classes. A scheduling function can also read places, groups and labels,
- * so `isDetailed` keeps these apart, except for attributes with many values, such as a host name.
+ * Divides peers into a few samples of similar peers. Built-in conditions distinguish peers only by class. A scheduling function can also
+ * read roll-out positions, groups and labels, so `isDetailed` splits by these too. Attributes with many values, such as a host name, are
+ * ignored.
  */
 export function divideIntoSamples(all: readonly PeerFacts[], isDetailed: boolean): Sample[] {
   const peers = all.toSorted((a, b) => a.place - b.place)
@@ -42,7 +46,10 @@ export function divideIntoSamples(all: readonly PeerFacts[], isDetailed: boolean
   )
 }
 
-/** Returns the rows that a schedule gets for a sample. `isOwn` leaves out one waiting peer, which evaluates the schedule. */
+/**
+ * Converts a sample to the peer counts that a schedule gets as input. With `isOwn`, the counts exclude the one waiting peer that evaluates
+ * the schedule.
+ */
 export function toCounts(sample: Sample, version: number, isReady: boolean, isOwn: boolean): PeerCount[] {
   const { first, peers, begunCount, committedCount } = sample
   const { class: name, groups, labels, running, reachable } = first
@@ -66,7 +73,10 @@ export function toCounts(sample: Sample, version: number, isReady: boolean, isOw
 
 type Attribute = (peer: PeerFacts) => unknown
 
-/** Returns the groups and the most widely used labels. The attribute with the fewest values comes first. */
+/**
+ * Returns the attributes by which peers can be split: their groups and the most common labels. The attribute with the fewest distinct
+ * values comes first.
+ */
 function listAttributes(peers: readonly PeerFacts[]): Attribute[] {
   const uses = Map.groupBy(
     peers.flatMap(each => Object.keys(each.labels)),

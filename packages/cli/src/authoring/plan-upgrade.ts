@@ -74,12 +74,12 @@ export interface UpgradePlan {
   readonly furtherRollOuts?: ReadonlyArray<RollOutPlan & { readonly channel: string }>
   /** The upgrade paths of the members of each channel. Absent in a network without channels. */
   readonly paths?: readonly PathPlan[]
-  /** What peers need for this version, but did not need before. */
+  /** The requirements that this version adds for peers, such as a configuration value or a free port. */
   readonly requirements: readonly string[]
   /** Size of the local peer's state, if known. An upgrade that builds a second state needs about this much extra disk space. */
   readonly stateBytes?: number
   readonly blockers: readonly string[]
-  /** The risks for callers, and those of an upgrade at the local peer. They do not stop the upgrade. */
+  /** Risks for callers, and risks of upgrading the local peer. Warnings do not stop the upgrade. */
   readonly warnings?: readonly string[]
 }
 
@@ -105,7 +105,7 @@ interface PeerPlan {
   readonly blockers: readonly string[]
 }
 
-/** What a plan is based on. */
+/** The inputs of {@link planUpgrade}. */
 export interface PlanInit {
   /** The descriptors of all published versions, in order. They may include the upgrade itself. */
   readonly known: readonly Descriptor[]
@@ -180,7 +180,7 @@ export async function planUpgrade({ descriptor, manifests }: UpgradeChange, init
   }
 }
 
-/** Says in one line for each kind of member what it will do with an update. */
+/** Groups the members by what they will do with an update of Instar, and returns one line for each group. */
 function planUpdate({ release }: InstarUpdate, members: readonly Known[]): string[] {
   const byOutcome = Map.groupBy(members, ({ instar, selfUpdate, asks }) => {
     if (!isLaterRelease(release, instar)) return `Already on Instar ${instar}`
@@ -215,7 +215,7 @@ interface Known extends Omit<PeerProgress, 'versions'> {
   readonly versions: ReadonlyArray<PeerProgress['versions'][number] & { held?: boolean }>
 }
 
-/** How long the plan of a large network may run scheduling functions. */
+/** The total time for which the simulation of a large network may run scheduling functions. */
 const functionsMsMax = 15_000
 
 /** Predicts the waves of `members`. @param serving all members with a service, because a group can span channels */
@@ -236,7 +236,7 @@ async function planRollOut(
     const lineage = found && { ...found, ran: [running], channel }
     const facts = { peer, groups, labels, running, reachable, place: placeOf(peer, chainId), load: 0, overstays: false }
     const className = (lineage && classNameAt(log, lineage, version)) ?? name
-    // No wave waits for the answer of an operator who asks.
+    // A peer with the policy `ask` counts as blocked, because waves do not wait for its operator's approval.
     return {
       facts: { ...facts, ...defined({ isBlocked: asks }), class: className },
       upgrade: lineage && running < version ? upgradeAt(log, lineage, version) : undefined
@@ -311,7 +311,7 @@ function comesFirst(version: number, { versions }: Known): string {
 
 function blockersOfAll(status: PeerStatus, superseded: readonly number[]): readonly string[] {
   const { trust, joined, limits = [], problemRecords } = status
-  // The problems of a superseded version end with this release.
+  // Omit the problems of superseded versions, because this release resolves them.
   const problems = problemRecords.flatMap(({ version = 0, text }) => (superseded.includes(version) ? [] : text))
   const forks = trust.forks.map(each => `version ${each} is forked, so no peer upgrades to it or to a later version`)
   const down = limits

@@ -16,11 +16,11 @@ import { wait } from '@instar/scheduler'
 
 type Upgrade = Pick<ClassUpgrade, 'schedule' | 'stableMs' | 'future' | 'probationMs' | 'program'>
 
-/** A release, and the network as it is announced now. */
+/** The inputs of a simulated roll-out: a release, and the members according to their current announcements. */
 export interface RollOutInit {
   readonly version: number
   readonly nowMs: number
-  /** When the release was built. Its deadline is a duration from that time. */
+  /** When the release was built. The deadline minus this time gives the duration that the roll-out may take. */
   readonly createdMs: number
   /** All members. A member has no `upgrade` if the release does not change its class. */
   readonly peers: ReadonlyArray<{ readonly facts: PeerFacts; readonly upgrade: Upgrade | undefined }>
@@ -29,14 +29,17 @@ export interface RollOutInit {
   readonly groups: readonly Group[]
   /** Runs an author's scheduling function. */
   readonly decide: (code: CodeRef, inputs: ScheduleInputs) => Promise<ScheduleDecision>
-  /** In a large network, this signal ends the simulation at the next run of a scheduling function. */
+  /** In a large network, aborting this signal ends the simulation at the next run of a scheduling function. */
   readonly signal?: AbortSignal
 }
 
 /** A decision to wait. */
 export type Wait = Extract<ScheduleDecision, { decision: 'wait' }>
 
-/** A reachable peer that has to upgrade. Its times are on the simulated wall clock, and Infinity until its wave begins. */
+/**
+ * A reachable peer that has to upgrade in a simulated roll-out. Its times are on the simulated wall clock. `startMs` and `endMs` are
+ * Infinity until its wave begins.
+ */
 export interface PlannedPeer {
   readonly peer: string
   readonly facts: PeerFacts
@@ -45,14 +48,17 @@ export interface PlannedPeer {
   startMs: number
   endMs: number
   approved: boolean
-  /** Why the peer has waited last. */
+  /** The most recent reason why the peer had to wait. */
   wait?: Wait
   isLimited: boolean
 }
 
 /** One hour. */
 export const hourMs = 3_600_000
-/** A wait that names no end counts as endless after this time, in which every weekly window has opened. */
+/**
+ * After this time without progress, the simulation treats a wait without an end time as endless. Every weekly window opens at least once
+ * within this time.
+ */
 export const idleMsMax = 8 * 24 * hourMs
 
 /** Whether a peer is neither silent nor blocked. */
@@ -68,7 +74,10 @@ export function trialMs({ upgrade }: PlannedPeer): number {
 /** The inputs of a schedule that do not describe the peer that evaluates it. */
 export type NetworkView = Omit<ScheduleInputs, 'self' | 'approved' | 'stableMs'>
 
-/** Returns why a strategy makes a peer wait. If the peer needs an approval, it gets one at once. */
+/**
+ * Evaluates a strategy for one peer. Returns the reason to wait, or undefined if the peer may upgrade. The simulation grants a required
+ * approval immediately.
+ */
 export async function askSchedule(
   strategy: Strategy,
   planned: PlannedPeer,
@@ -94,7 +103,7 @@ export async function askSchedule(
   if (!outcome.ok) return wait(`the schedule fails: ${wholeWords(outcome.cause)}`)
   const { decision } = outcome
   if (decision.decision === 'upgrade') return undefined
-  // With `or`, the peer has a way that needs no approval.
+  // Do not grant the approval if the strategy uses `or`, because the peer can then upgrade through another alternative.
   if (decision.kind !== 'approval' || approved || upgrade.schedule.strategy.type === 'any') return decision
   planned.approved = true
   planned.wait = decision

@@ -8,10 +8,10 @@ import type { ProgramSettings } from '../options/program.js'
 import { inspectClass } from './build-class.js'
 import { buildProgramFolder } from './build-program.js'
 
-// A program needs no module of its author. Version 1 gets a generated module without routes, so the peer passes every request on. A later
-// folder takes the module and the settings of the version that it replaces.
+// An author can release a program as a plain folder, without writing a module. Version 1 then gets a generated module without routes, so
+// the peer forwards every request to the program. A later folder inherits the module and the settings of the version that it replaces.
 
-/** Returns the generated module. Its bundle id is the same in all networks. */
+/** Returns the bundle of the module that Instar generates for a program without routes. Its bundle id is the same in all networks. */
 export async function routelessBundle(): Promise<BuiltBundle> {
   const { bundleOf } = await import('@instar/bundler')
   const code = `export default { instar: 'class', format: 1, contract: { name: '${routelessClass}', methods: {} }, implementation: class {}, directory: {} }\n`
@@ -46,7 +46,10 @@ export function programOf(folder: string, given: ProgramSettings, earlier?: Prog
   return withSettings(folder, given, base)
 }
 
-/** The processes, commands and ports of images would not fit a folder. */
+/**
+ * Returns the settings that a folder can inherit from an earlier image release. The image's processes, commands and ports do not apply to a
+ * folder.
+ */
 function withoutImages(
   { chosen, volumes, overlap, migrations, onUpgrade }: Program,
   folder: string,
@@ -67,10 +70,10 @@ function withoutImages(
 
 /** Applies the settings of the command line to a program, and checks the result. @throws InstarError BadInput */
 export function withSettings(source: string, given: ProgramSettings, base: Program): Program {
-  // A new volume must not silently take an earlier one out of rollbacks and backups.
+  // Merge new volumes with the earlier ones. Otherwise adding a volume would silently remove the earlier volumes from rollbacks and backups.
   const volumes = given.volumes && { volumes: { ...base.volumes, ...given.volumes } }
   const { settled, overlap, migrations = 'none', onUpgrade = ['none'], ...others } = { ...base, ...given, ...volumes }
-  // An older Instar can read a release again once these are taken back.
+  // Omit the settings that are turned off, so that an older Instar, which does not know them, can read the release.
   const program: Program = {
     ...others,
     ...(settled !== undefined && settled !== 'none' && { settled }),
@@ -89,7 +92,7 @@ function unbuildable(source: string, flaw: string): InstarError {
 
 function flawOfPlaceholders(program: Program): string | undefined {
   const { settled, onUpgrade, config, endpoints = {} } = program
-  // The commands of an image may use braces for a purpose of their own.
+  // For an image, check only the author's own commands. The image's commands may use braces for something other than placeholders.
   const { run, ready } = program.image === undefined ? program : (program.chosen ?? {})
   const names = [run, ready, settled, onUpgrade, ...Object.values(endpoints).map(each => each.ready)]
     .flat()
@@ -98,7 +101,7 @@ function flawOfPlaceholders(program: Program): string | undefined {
   return missing === undefined ? undefined : `its command uses {${missing}}, so add --config ${missing}`
 }
 
-/** Whether `inner` is this folder or lies below it. Both paths are absolute, and need not exist. */
+/** Whether `inner` is `folder` itself or a path inside it. Both paths are absolute, and need not exist. */
 export function contains(folder: string, inner: string): boolean {
   const real = (path: string): string => (isFolder(path) ? realpathSync(path) : path)
   return isInside(real(folder), real(inner))

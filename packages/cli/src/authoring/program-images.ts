@@ -13,13 +13,13 @@ import { assertNoSecrets, unusedFoldersOf } from './build-program.js'
 import { withSettings } from './program-folder.js'
 import { stepFilesOf } from './step-files.js'
 
-/** What a word of the command line names. `path` is absolute, or the address of an image. */
+/** The code that a command-line argument names, and its kind. `path` is absolute, or is the address of an image. */
 export interface NamedSource {
   readonly kind: 'module' | 'folder' | 'image' | 'compose'
   readonly path: string
 }
 
-/** Finds out what a word of the command line names. */
+/** Determines whether a command-line argument names a module, a folder, an image or a compose file. */
 export async function sourceAt(word: string, cwd: string): Promise<NamedSource> {
   const path = word.startsWith('docker://') ? word : resolve(cwd, word)
   if (!word.startsWith('docker://') && /\.[cm]?[jt]s$/.test(path) && !isFolderOrArchive(path))
@@ -30,7 +30,10 @@ export async function sourceAt(word: string, cwd: string): Promise<NamedSource> 
   return { kind: isFolderOrArchive(path) ? 'folder' : 'module', path }
 }
 
-/** Runs `use` with a temporary folder for the files of images. The folder is made at its first use, and removed also after Ctrl-C. */
+/**
+ * Runs `use` with a temporary folder for the files of container images. The folder is created on first use, and removed afterwards, even
+ * after Ctrl-C.
+ */
 export async function withWorkplace<T>(io: Io, use: (workplace: Workplace) => Promise<T>): Promise<T> {
   let [folder, count, forget] = ['', 0, (): void => undefined]
   const remove = (): void => {
@@ -54,19 +57,20 @@ export async function withWorkplace<T>(io: Io, use: (workplace: Workplace) => Pr
   }
 }
 
-/** What the command line and the last release add to an image. */
+/** The inputs for building a program from images: the command-line settings and the previous release. */
 export interface ImagesInit {
   readonly given: ProgramSettings
   readonly earlier?: Program | undefined
   readonly workplace: Workplace
   /** The values of `--public`. */
   readonly public?: readonly string[]
-  /** Keys and data, which no release may contain. */
+  /** The folders with keys and with the peer's data, which a release must never contain. */
   readonly privateFolders: readonly string[]
 }
 
 /**
- * Builds a program from an image or a compose file. It inherits the author's choices from an earlier release, but nothing that the earlier image has said.
+ * Builds a program from an image or a compose file. The program inherits the settings that the author chose for an earlier release, but not
+ * those that came from the earlier image.
  *
  * @throws InstarError `BadInput`, `BundleBuildFailed`
  */
@@ -102,7 +106,7 @@ export async function programFilesAt(source: NamedSource, workplace: Workplace):
   if (source.kind === 'folder') return [await readProgramFiles(source.path)]
   const { buildCompose, buildImage } = await import('@instar/images')
   const build = source.kind === 'compose' ? buildCompose : buildImage
-  // An image need not have a command of its own, and its bundle does not depend on one.
+  // Pass a dummy command, because an image may have no command of its own. The command does not affect the bundle.
   const chosen = { run: ['true'] }
   return (await build(source.path, { chosen, earlier: undefined, workplace, privateFolders: [] })).bundles
 }
@@ -124,7 +128,10 @@ function chosenFor({ kind, path }: NamedSource, given: Chosen, earlier: Program 
   )
 }
 
-/** The commands and ports of a folder would not fit an image. */
+/**
+ * Returns the author's settings that an image inherits from an earlier release. If that release was a folder, its commands and ports are
+ * dropped, because they do not apply to an image.
+ */
 function chosenIn(earlier: Program | undefined): Chosen {
   if (earlier === undefined || earlier.image !== undefined) return earlier?.chosen ?? {}
   const { ready, config, readyMs, stopMs } = earlier

@@ -27,7 +27,7 @@ export function newRequirements(log: VersionLog, { classes, version, runtime }: 
 
 function requirementsOf({ needs = {}, program }: ClassUpgrade): string[] {
   const { config = [], diskBytes, memoryMiB, node, platforms = program ? platformsOf(program) : ['any'] } = needs
-  // In a private network, the author's ports count only inside.
+  // A program with a private network binds its ports only inside that network, so it needs no free port on the machine.
   const isPrivate = program?.image !== undefined || program?.privateNetwork === true
   return [
     ...[...config, ...requiredConfigOf(program)].map(name =>

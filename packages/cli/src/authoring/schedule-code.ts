@@ -34,7 +34,7 @@ export async function scheduleCodeOf(proposal: Proposal, path: string): Promise<
 }
 
 /**
- * Reads the scheduling functions that lie beside the proposal file `path`, and returns a lookup for their modules.
+ * Reads the scheduling functions from the folder of the proposal file `path`, and returns a lookup for their modules.
  *
  * @throws InstarError BundleInvalid if a bundle does not match its hash in the descriptor
  */

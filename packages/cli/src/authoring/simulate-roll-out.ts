@@ -1,9 +1,9 @@
 // The plan of a release runs the real schedule for each peer, on a simulated clock. In each round, all waiting peers see the same state of
 // the others. The peers that may upgrade form a wave. Then the clock jumps to the next moment at which a decision can change.
-// For a large network, large-roll-out.ts takes the place of these rounds.
+// For a large network, large-roll-out.ts replaces these rounds with a faster method.
 //
-// The simulation assumes that peers are idle, trials succeed, operators approve at once, and silent and blocked peers stay so. It does
-// not apply the deadline, so that it can say what the deadline would cut short.
+// The simulation assumes that peers are idle, trials succeed, operators approve at once, and silent and blocked peers never recover. It
+// ignores the deadline, so that it can report which peers the deadline would force to upgrade early.
 
 import {
   durationWords,
@@ -31,15 +31,15 @@ import {
   type RollOutInit
 } from './planned-peer.js'
 
-/** The expected roll-out. Its times count from the publication, without downloads and transforms. */
+/** The predicted roll-out. Its times are relative to the publication, and exclude downloads and transforms. */
 export interface RollOutPlan {
-  /** `waits` has the distinct reasons for which the peers of a wave have waited last. */
+  /** The waves in order. `waits` lists, without duplicates, the last reason why each peer of the wave had to wait. */
   readonly waves: ReadonlyArray<{
     readonly afterMs: number
     readonly peers: readonly string[]
     readonly waits: readonly string[]
   }>
-  /** Absent if a reachable peer is in no wave. */
+  /** The expected duration. Absent if some reachable peer never starts its upgrade in the simulation. */
   readonly durationMs?: number
   /** The peers whose operators must approve. */
   readonly approvals: readonly string[]
@@ -49,9 +49,12 @@ export interface RollOutPlan {
 }
 
 const minuteMs = 60_000
-/** Up to this many members, each round runs the schedule of each waiting peer. That takes quadratic time. */
+/** Up to this many members, the simulation evaluates the schedule for each waiting peer in each round. That takes quadratic time. */
 const exactPeersMax = 100
-/** Ends a simulation after a few seconds. A decision costs one unit for each peer, and `sandboxWork` more for each function. */
+/**
+ * The work budget, which ends a simulation after a few seconds. One evaluation of a schedule costs one unit for each member, plus
+ * `sandboxWork` for each scheduling function.
+ */
 const workMax = 5_000_000
 const sandboxWork = 2000
 const waveRowsMax = 12
@@ -87,7 +90,7 @@ export function rollOutText({ waves, durationMs, approvals, isSampled, warnings 
 
 class Simulation {
   readonly #init: RollOutInit
-  /** In the order of the peer ids, like the lists that a schedule gets. */
+  /** All members, sorted by peer id, like the lists that a real schedule gets. */
   readonly #peers: readonly PeerFacts[]
   readonly #planned = new Map<string, PlannedPeer>()
   #nowMs: number
@@ -152,7 +155,7 @@ class Simulation {
     return [...this.#planned.values()].filter(each => each.startMs === Infinity)
   }
 
-  /** Returns false if the rounds have reached `workMax`. */
+  /** Runs rounds until no waiting peer can start any more. Returns false if the rounds have used up `workMax`. */
   async #runRounds(): Promise<boolean> {
     const limits = new GroupLimits(this.#init, this.#peers, this.#planned)
     while (this.#nowMs < Infinity && this.#work < workMax && this.#waiting().length > 0) {
@@ -215,7 +218,7 @@ class Simulation {
     const parts = [...new Set(this.#waiting().flatMap(each => partsOf(each.upgrade.schedule.strategy)))]
     const windows = parts.filter(each => each.type === 'window')
     const opensMs = (windows.length === 0 ? undefined : nextOpeningMs(windows, nowMs)) ?? Infinity
-    // A function can depend on the time without saying so. Ask it again at least every hour.
+    // A scheduling function can depend on the time without returning an end for its wait. So run it again at least every hour.
     const stepMsMax = parts.some(each => each.type === 'function') ? hourMs : Infinity
     const againMs = nowMs + Math.min(Math.max(minuteMs, idleMs), stepMsMax)
     return Math.min(knownMs, againMs, opensMs > nowMs ? opensMs : Infinity)
@@ -226,7 +229,7 @@ class Simulation {
   }
 
   #lateWords(begun: readonly PlannedPeer[]): string[] {
-    // No deadline passes the limit of a group.
+    // Ignore the peers that waited for a group's limit, because the deadline never overrides that limit.
     const late = begun.filter(each => !each.isLimited && each.startMs > each.readyMs + this.#allowedMs(each))
     const last = late.at(-1)
     if (last === undefined) return []

@@ -1,4 +1,4 @@
-// Finds the steps of a program in its built bundles, so that the descriptor lists exactly the files that peers get.
+// Finds the migration steps of a program in its built bundles, so that the descriptor lists exactly the files that peers get.
 
 import { readFileSync } from 'node:fs'
 import { join, posix } from 'node:path'
@@ -31,7 +31,8 @@ interface Entry {
 }
 
 /**
- * Returns the steps in the folder `migrations`, with their hashes. Hidden files and further folders are no steps, so they can hold shared code.
+ * Returns the steps in the folder `migrations`, with their hashes. Hidden files and subfolders do not count as steps, so they can hold
+ * shared code.
  *
  * @throws InstarError BadInput
  */
@@ -66,9 +67,8 @@ export function stepFilesOf(program: Program, bundles: readonly ProgramFiles[]):
 }
 
 /**
- * Refuses files that contain the steps of a recent release, if they do not inherit its `--migrations`. The code would
- * start on unconverted data.
- *
+ * Refuses a release that contains the migrations folder of a recent release, but does not set `--migrations`. Its steps would not run, so
+ * the new code would start on unconverted data.
  * @throws InstarError BadInput
  */
 export function assertStepsNotForgotten({ program, bundles }: BuiltProgram, log: VersionLog, module?: string): void {
@@ -92,7 +92,10 @@ export function assertStepsNotForgotten({ program, bundles }: BuiltProgram, log:
   }
 }
 
-/** Returns `BuiltProgram.shipped`, as far as the local peer has the files of the `earlier` release. */
+/**
+ * Returns the step files that the `earlier` release already contained as ordinary files (`BuiltProgram.shipped`). The list is empty if the
+ * local peer lacks that release's bundle.
+ */
 export async function shippedSteps(
   { program, steps = {} }: BuiltProgram,
   earlier: Program | undefined,

@@ -19,7 +19,10 @@ import {
 } from '@instar/core'
 import type { ControlClient } from '../control/control-client.js'
 
-/** Returns the bundles of an upgrade that `folder` must contain. It may lack those of earlier versions, which peers fetch from each other. */
+/**
+ * Returns the ids of the bundles to upload from `folder`. The folder must contain all new bundles. It may lack the bundles of earlier
+ * versions, which peers fetch from each other.
+ */
 export function newBundlesOf(descriptor: Descriptor, log: VersionLog, folder: string): readonly string[] {
   const earlier = new Set(log.slice(0, descriptor.version - 1).flatMap(each => bundlesOfVersion(each.descriptor)))
   return [...new Set(bundlesOfVersion(descriptor))].filter(id => !earlier.has(id) || existsSync(join(folder, id)))
@@ -70,13 +73,13 @@ async function uploadBundle(client: ControlClient, id: string, folder: string): 
   const { loadManifest } = await import('@instar/bundler')
   const loaded = withId(id, folder, await loadManifest(folder))
   return uploadFiles(client, loaded, join(folder, 'files')).catch(async (thrown: unknown) => {
-    // If a file is wrong, this names it and its folder.
+    // If a file is damaged, this check throws a better error, which names the file and its folder.
     await verifyNamedBundle(id, folder)
     throw thrown
   })
 }
 
-/** A file and a request take about as long as this many bytes. */
+/** The fixed overhead of one file and of one request, each expressed as the number of bytes that take as long to upload. */
 const fileCostBytes = 8 * 1024
 const requestCostBytes = 256 * 1024
 
@@ -84,7 +87,10 @@ function costOf(files: readonly ManifestFile[]): number {
   return files.reduce((sum, file) => sum + fileCostBytes + file.bytes, 0)
 }
 
-/** Uploads the missing files one by one, or all files together if that is faster. Returns how many the peer lacked. The peer verifies every byte, so the command does not. */
+/**
+ * Uploads the missing files one by one, or all files together if that is faster. Returns the number of files that the peer lacked. The
+ * command does not verify the files, because the peer verifies every byte.
+ */
 async function uploadFiles(
   client: ControlClient,
   { bundle: id, manifest, manifestBytes }: Omit<Bundle, 'files'>,
@@ -100,14 +106,14 @@ async function uploadFiles(
   return missing.size
 }
 
-/** Yields the bytes of files, always in the same buffer. It joins small files, because each write to the peer has its cost. */
+/** Yields the concatenated bytes of the files, reusing one buffer. Small files share a chunk, because each write to the peer has an overhead. */
 async function* contentOf(files: readonly ManifestFile[], folder: string): AsyncGenerator<Uint8Array> {
   const part = Buffer.allocUnsafe(chunkBytes)
   let filled = 0
   for (const { path, bytes } of files) {
     const file = openSync(`${folder}/${path}`, 'r')
     try {
-      // The reads ask for one more byte, so that the peer notices a file that has grown.
+      // Read one byte more than the manifest lists, so that the peer detects a file that has grown.
       for (let left = bytes + 1, isEnd = false; !isEnd;) {
         const asked = Math.min(left, chunkBytes - filled)
         const read = readSync(file, part, filled, asked, null)
@@ -127,7 +133,7 @@ async function* contentOf(files: readonly ManifestFile[], folder: string): Async
 
 /** Maps each changed bundle of an upgrade to the bundle that it replaces, which is the base of its deltas. */
 export function basesOf({ classes, version, instar }: Descriptor, log: VersionLog): ReadonlyMap<string, string> {
-  // A bundle has one base. The lowest start wins, because peers may have skipped the superseded versions.
+  // Each bundle gets only one base. Use that of the lowest source version, because peers may have skipped the superseded versions.
   const pairs = classes
     .toSorted((a, b) => sourceVersionOf(b, version) - sourceVersionOf(a, version))
     .flatMap(each => {

@@ -43,7 +43,10 @@ interface VerifiedClass extends Pick<ClassUpgrade, 'newClass' | 'bundle'> {
   readonly assets?: string
 }
 
-/** Builds modules again, and compares them and the folders of a program with the code of a version. @throws CheckFailed */
+/**
+ * Rebuilds the given modules and program folders, and compares the results with the bundles of a version.
+ * @throws CheckFailed
+ */
 export async function compareSources(
   named: string,
   sources: readonly string[],
@@ -166,7 +169,10 @@ async function findAssets({ newClass, entry }: ClassUpgrade, bundleFolder: strin
   return { folder: index.value.source, codeBundle: bundleOf(entry, files.get(entry) ?? new Uint8Array()).bundle }
 }
 
-/** @param folder the folder of the assets, relative to the module */
+/**
+ * Compares the bundle of a class with a rebuilt module and its assets.
+ * @param folder the folder of the assets, relative to the module
+ */
 async function compare(
   { bundle, entry }: ClassUpgrade,
   { module, built: code }: Source,

@@ -8,25 +8,25 @@ import {
   type WavePeer
 } from '@instar/core'
 
-/** The peers that have the same limits, in the order of the roll-out. */
+/** The peers to which the same `rolling` limits apply, in roll-out order. */
 interface Queue {
   readonly limits: ReturnType<typeof findRollingLimits>
   readonly peers: readonly WavePeer[]
   nextIndex: number
-  /** Why the next peer has waited last. */
+  /** The most recent reason why the first peer of the queue had to wait. */
   reason?: string
 }
 
 /**
- * Follows the rules of `waitForWave` for all peers of a class at once, in a roll-out without failures. It keeps counts, so a whole roll-out
- * costs about as much as a few decisions.
+ * Applies the rules of `waitForWave` to all peers of a class at once, for a simulated roll-out without failures. It keeps running counts,
+ * so a whole roll-out costs about as much as a few single decisions.
  */
 export class WaveLine {
   readonly #waves: Array<{ readonly length: number; passedCount: number }>
-  /** The wave of each peer that has not passed. */
+  /** The wave index of each peer that has not committed yet. */
   readonly #waveIndexes = new Map<string, number>()
   readonly #queues: readonly Queue[]
-  /** The peers that have got their turn, and have not passed: all of them, and those of each limit. */
+  /** The peers that may upgrade but have not committed yet. `#busyByLimit` has the same peers for each `rolling` limit. */
   readonly #busy = new Set<string>()
   readonly #busyByLimit: ReadonlyMap<Queue['limits'][number], Set<string>>
   /** The totals of the waves that have begun. */
@@ -59,7 +59,7 @@ export class WaveLine {
     for (const busy of this.#busyByLimit.values()) busy.delete(peer)
   }
 
-  /** Calls `onTurn` for each peer whose turn has come since the last call. `reason` says why that peer has waited. */
+  /** Calls `onTurn` for each peer that the waves have allowed to upgrade since the last call. `reason` says why that peer had to wait. */
   advance(onTurn: (peer: string, waveIndex: number, reason: string | undefined) => void): void {
     const begun = this.#begun
     while (begun.passedCount >= passedShare * begun.peersCount) {
@@ -86,7 +86,7 @@ export class WaveLine {
     }
   }
 
-  /** Returns the peers that have not got their turn, each with the reason. */
+  /** Returns the peers that the waves do not yet allow to upgrade, each with the reason. */
   listWaiting(): Array<{ peer: string; reason: string }> {
     return this.#queues.flatMap(({ peers, nextIndex, reason = '' }) =>
       peers.slice(nextIndex).map(({ peer }) => ({ peer, reason }))
@@ -106,7 +106,7 @@ export class WaveLine {
   }
 }
 
-/** Names the first peers of a set, without reading the others. */
+/** Formats the names of the first few peers of a set, without iterating over the rest. */
 function nameSet(peers: ReadonlySet<string>): string {
   return namePeers({ length: peers.size, [Symbol.iterator]: () => peers.values() })
 }

@@ -88,7 +88,7 @@ export function addAdmit(member: Command): void {
   addDryRunOption(addKeystoreOptions(command))
 }
 
-/** How long the command waits for other peers to learn of a support member. */
+/** How long the command waits for the new list of support members to reach other peers. */
 const supportWaitMs = 10_000
 
 async function addSupport(names: readonly string[], options: Options, io: Io): Promise<void> {

@@ -92,7 +92,7 @@ export function addCall(program: Command): void {
       )
       io.result(answer, () => {
         const where = `v${answer.version} at ${shortPeer(answer.peer)}, ${durationWords(answer.durationMs)}`
-        // `inspect` escapes control characters in the answer. So all colour codes in its output come from
+        // `inspect` escapes control characters in the result. So all colour codes in its output come from
         // `inspect` itself and are safe to print.
         const result = inspect(answer.result, { depth: 10, breakLength: 100, compact: 10, colors: io.hasColours })
         const lines = keepColours(result).split('\n')
@@ -126,7 +126,7 @@ async function printResults(results: (signal: AbortSignal) => AsyncIterable<Watc
   const interrupted = new AbortController()
   const { signal } = interrupted
   const stopListening = io.onInterrupt(() => interrupted.abort())
-  // A shortened result could hide its change.
+  // Print each result in full, because a truncated result could hide the part that has changed.
   const wholeLine = { depth: null, maxArrayLength: null, maxStringLength: null, breakLength: Infinity, compact: true }
   try {
     for await (const event of results(signal)) {
@@ -192,18 +192,18 @@ async function readTicket(file: string, io: Io): Promise<string> {
   return (await readInputFile(resolve(io.cwd, file))).toString()
 }
 
-/** Returns the first reachable member that fits the options, or without options the ticket's own peer. */
+/** Returns the first reachable member that matches `--peer` and `--class`. Without these options, returns the peer that issued the ticket. */
 async function choosePeer(client: Client, options: Options): Promise<{ peer: string; running: number | undefined }> {
   const ending = options.peer?.replace(/^…/, '') ?? ''
   const signal = AbortSignal.timeout(options.timeout)
-  // The client looks a whole id up, even if no hello has named it.
+  // The client can look up a complete peer id, even if no other peer has reported that id.
   const fitting = /^\w{52}$/.test(ending)
     ? [{ peer: ending }]
     : client.peers().filter(({ peer, isMember }) => isMember && peer.endsWith(ending))
-  // Each peer has its own state, so a call must not go to another peer unasked.
+  // Each peer has its own state, so never fall back to another peer unless the user has asked for one.
   const isOwn = options.peer === undefined && options.class === undefined
   for (const { peer } of isOwn ? fitting.slice(0, 1) : fitting) {
-    // If this peer cannot be reached, the next one may fit.
+    // Ignore a peer that cannot be reached, because the next candidate may match.
     const hello = await client.hello(peer, { signal }).catch(() => undefined)
     if (hello?.class === noClass && isOwn)
       throw new InstarError(

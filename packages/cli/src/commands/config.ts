@@ -16,7 +16,7 @@ interface Options extends PeerOptions, ConfirmOptions {
   readonly remove?: string[]
 }
 
-/** A grant, a mount or a binding is no secret, so it may stand on the command line. */
+/** Matches the values that `--set` accepts as `name=value`. Grants, mounts and bindings are not secret, so they may appear on the command line. */
 const inlinePattern = /^((?:folder|endpoint|port|grant|mount|kept)\.[^=]+)=(.+)$/s
 
 export function addServiceConfig(service: Command): void {

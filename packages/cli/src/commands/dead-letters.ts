@@ -73,7 +73,10 @@ function assertSelection(ids: readonly string[], { retry, drop, all, to }: Optio
     throw new InstarError('BadInput', 'Ids and --all select calls to change: add --retry or --drop, or leave them out.')
 }
 
-/** The receiver of a dead letter may be no member at all. So it comes before the name of a peer. */
+/**
+ * Resolves the value of `--to`. The receiver of a dead letter need not be a member, so an exact match among the receivers takes priority
+ * over a peer's name.
+ */
 async function resolveReceiver(text: string, client: ControlClient): Promise<string> {
   return (await client.deadLetters(1, text)).length > 0 ? text : resolvePeer(text, await client.wholeStatus())
 }

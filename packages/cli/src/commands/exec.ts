@@ -19,7 +19,7 @@ export function addExec(program: Command): void {
     .without('--timeout')
     .examples('instar exec -- sh', 'instar exec db -- psql -U postgres < dump.sql')
     .run(async (io, words: string[], options: PeerOptions) => {
-      // Commander drops the first --.
+      // Use the raw arguments, because Commander drops the first `--`.
       const { rawArgs } = program as unknown as { rawArgs: string[] }
       const command = rawArgs.includes('--') ? rawArgs.slice(rawArgs.indexOf('--') + 1) : words.slice(1)
       if (command.length === 0 || words.length > command.length + 1)
@@ -36,7 +36,10 @@ export function addExec(program: Command): void {
     })
 }
 
-/** Returns the last line of the answer, once all output is written. */
+/**
+ * Runs the command at the peer, and streams its input and output. Returns the last message of the response, which has the exit code, once
+ * all output is written.
+ */
 async function exec(client: ControlClient, request: object, { streams }: Io): Promise<ExecOutput> {
   invariant(streams !== undefined, 'instar exec has a process of its own')
   const { stdin, stdout, stderr } = streams
@@ -49,7 +52,7 @@ async function exec(client: ControlClient, request: object, { streams }: Io): Pr
     lines.end()
     throw thrown
   })
-  // Until here, Ctrl-C must end the wait for a switch.
+  // Enable raw mode only now. The request can wait for a switch to finish, and Ctrl-C must be able to interrupt that wait.
   if (hasTerminal) stdin.setRawMode(true)
   stdout.on('resize', () => send(size()))
   stdin

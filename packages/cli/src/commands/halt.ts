@@ -79,7 +79,7 @@ async function haltHere(target: HoldTarget, options: Options, io: Io): Promise<v
     await withPeer<unknown>(options, io, client =>
       target === 'all' ? client.changePolicy({ set: { hold: 'unload' } }) : client.hold(target)
     )
-  // Look only now, because an upgrade can begin until the hold is in force.
+  // Read the status only after setting the hold, because an upgrade can begin at any moment until then.
   const after = await withPeer(options, io, client => client.status())
   const begun = after.versions.filter(
     ({ version, phase }) => (target === 'all' || target === version) && occupiesLimit(phase) && phase !== 'rollingBack'
@@ -97,7 +97,7 @@ async function haltHere(target: HoldTarget, options: Options, io: Io): Promise<v
     )
 }
 
-/** Rolls a trial back. If that is impossible, it holds the version, so that the peer at least does not commit it. */
+/** Rolls back a version that is on trial. If that is impossible, holds the version, so that the peer at least does not commit it. */
 async function rollBackOrHold(version: number, options: Options, io: Io): Promise<void> {
   await withPeer(options, io, async client => {
     try {
@@ -112,7 +112,10 @@ async function rollBackOrHold(version: number, options: Options, io: Io): Promis
   })
 }
 
-/** Whether the peer runs a version or a later one. For an update of Instar, it is not enough that the peer has passed its number. */
+/**
+ * Whether the peer runs a version or a later one. An update of Instar counts only if it is on trial or committed, because a peer can pass
+ * its number without installing it.
+ */
 function hasReached({ versions, running }: PeerStatus, version: number): boolean {
   const update = versions.find(each => each.version === version && each.instar !== undefined)
   return update ? update.phase === 'trial' || update.phase === 'committed' : version <= running.version
@@ -122,7 +125,7 @@ async function resumeHere(target: HoldTarget, options: Options, io: Io): Promise
   const { dryRun = false } = options
   const { warnings = [], versions } = await statusWith(target, options, io)
   if (!dryRun) await withPeer(options, io, client => client.resume(target))
-  // Here the command asks only for another attempt, so a halt is no obstacle.
+  // During a rollback, this command only retries the rollback. A remaining halt is then not an error.
   const isRollingBack = versions.some(({ version, phase }) => version === target && phase === 'rollingBack')
   const error = dryRun || isRollingBack ? undefined : remainingStop(target, await statusWith(target, options, io))
   io.result({ resume: target, dryRun, warnings, error }, () =>
@@ -133,7 +136,7 @@ async function resumeHere(target: HoldTarget, options: Options, io: Io): Promise
   if (error !== undefined) throw new CheckFailed(error)
 }
 
-/** Describes a halt or another local stop that still stops the target after `instar resume --local`. */
+/** Describes a halt or another stop that still blocks the target after `instar resume --local`. Returns undefined if there is none. */
 function remainingStop(target: HoldTarget, { trust, versions, running }: PeerStatus): string | undefined {
   if (trust.halts.some(each => each.version === target))
     return `v${target} is still halted in the whole network: run instar resume ${target}.`
@@ -145,7 +148,10 @@ function remainingStop(target: HoldTarget, { trust, versions, running }: PeerSta
   return stopped && `v${stopped.version} is still stopped: ${stopped.stop ?? 'an operator holds it; see instar why'}.`
 }
 
-/** Returns the status of a peer that knows the target, so that a dry run also finds a wrong version. @throws InstarError UnknownVersion */
+/**
+ * Fetches the peer's status, and checks that the peer knows the target version, so that a dry run also detects a wrong version.
+ * @throws InstarError UnknownVersion
+ */
 async function statusWith(target: HoldTarget, options: Options, io: Io): Promise<PeerStatus> {
   const status = await withPeer(options, io, client => client.status())
   if (target === 'all' || target <= status.newest) return status
@@ -164,7 +170,10 @@ function doneText(
   ]
 }
 
-/** Shows what the rollback would lose at this peer, and asks. @throws Refused if the user declines, InstarError BadInput without a terminal */
+/**
+ * Shows what the rollback would lose at this peer, and asks for confirmation.
+ * @throws Refused if the user declines, InstarError BadInput without a terminal
+ */
 async function confirmLoss(version: number, options: Options, io: Io): Promise<void> {
   const { versions } = await withPeer(options, io, client => client.why())
   const trial = versions.find(each => each.version === version && each.phase === 'trial')

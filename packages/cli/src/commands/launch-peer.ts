@@ -1,4 +1,5 @@
-// Chooses the release of Instar that runs a peer. No other command ever runs a delivered release.
+// Chooses which release of Instar runs a peer: the installed one, or one that an update has delivered. No other command ever runs a
+// delivered release.
 
 import { fileURLToPath } from 'node:url'
 import { defined, errorCodeOf, hasService, InstarError } from '@instar/core'
@@ -18,9 +19,8 @@ const restartExitCode = 75
 const answerMs = 5000
 
 /**
- * Runs a peer in this process, or hands it over to the launcher.
- *
- * @param keyWords the options for online keys, which the peer does not remember
+ * Runs a peer in this process, or replaces the process with the launcher script.
+ * @param keyWords the command-line arguments for online keys, which the peer does not store
  */
 export async function launchPeer(io: Io, options: PeerOptions, keyWords: readonly string[]): Promise<void> {
   const { isOptedIn, maybeExcuseStart, needsLauncher, summariseData } = await import('@instar/node')
@@ -43,17 +43,20 @@ export async function launchPeer(io: Io, options: PeerOptions, keyWords: readonl
   const inBin = (name: string): string => fileURLToPath(new URL(`../../bin/${name}`, import.meta.url))
   const launcher = [inBin('launcher.sh'), dataDirectory, process.execPath, inBin('instar.js')]
   const words = [...launcher, 'peer', 'start', '--data', dataDirectory, ...keyWords, ...(io.isJson ? ['--json'] : [])]
-  // Delivered code gets the passphrase only if it has to open the online keys.
+  // Pass the passphrase to a delivered release only if it needs the passphrase to open the online keys.
   const env = defined({ ...others, [passphraseVariable]: onlineKeys && passphrase }) as Record<string, string>
   if (!(await needsLauncher(options)))
     return runPeer(io, { ...options, runsAs: 'installed' }, () => becomeScript(words, env))
-  // The launcher would run the files of another user as root.
+  // Refuse to run as root in another user's data directory, because the launcher would execute that user's files as root.
   assertNotRootIn(dataDirectory, dataDirectory)
   await assertNotRunning(dataDirectory, io)
   becomeScript(words, { ...env, INSTAR_OPTIONS: JSON.stringify(remembered) })
 }
 
-/** A second launcher would count its refused starts as crashes of the candidate. */
+/**
+ * Throws if a peer already runs in this data directory. Otherwise a second launcher would count its refused starts as crashes of the
+ * release on trial.
+ */
 async function assertNotRunning(data: string, io: Io): Promise<void> {
   const isRunning = await withPeer({ data, timeout: answerMs }, io, client => client.status()).then(
     () => true,
@@ -63,13 +66,13 @@ async function assertNotRunning(data: string, io: Io): Promise<void> {
     throw new InstarError('DataDirectoryInUse', `The data directory ${data} is in use: stop its peer first.`)
 }
 
-/** `bundle-loader.mjs` has cached the compiled code by this time. */
+/** The time after the start by which `bundle-loader.mjs` has cached the compiled code. */
 const codeCachedAfterMs = 3100
 
-/** Runs a peer until it stops. Calls `restart` if it has stopped for another release of Instar. */
+/** Runs a peer until it stops. Calls `restart` if the peer has stopped in order to restart with another release of Instar. */
 async function runPeer(io: Io, peerOptions: PeerOptions, restart?: () => void): Promise<void> {
   keepTicksFast()
-  // Install the signal handlers first, so that a signal during the start also stops the peer in order.
+  // Install the signal handlers first, so that a signal during the start also stops the peer gracefully.
   const firstInterrupt = Promise.withResolvers<undefined>()
   let interrupts = 0
   const release = io.onInterrupt(() => {
@@ -111,14 +114,14 @@ function usesJournal(io: Io): boolean {
 
 async function serve(peer: Peer, dataDirectory: string, output: Io): Promise<void> {
   const { setHeapGrowth } = await import('@instar/node')
-  // The start includes the load of the roster, which can take long.
+  // Set this timer before the start, because the start loads the roster, which can take a long time.
   setTimeout(limitYoungGeneration, codeCachedAfterMs, peer, setHeapGrowth).unref()
   await peer.start()
-  // Do not wait, because the peer's first events would be missed.
+  // Do not await the readiness report, because the command would miss the peer's first events meanwhile.
   void maybeReportReady(output)
   const client = createControlClient(await readControlAccess(dataDirectory))
   await introduce(peer, client, dataDirectory, output)
-  // The journal gets these warnings from the log.
+  // Under systemd, skip these warnings, because the peer's log already sends them to the systemd journal.
   for (const warning of usesJournal(output) ? [] : peer.warnings())
     output.result({ type: 'warning', warning }, () => output.style('yellow', `! ${warning}`))
   await Promise.race([peer.stopped, follow(client, output)])
@@ -166,10 +169,13 @@ async function follow(client: ControlClient, output: Io): Promise<void> {
   }
 }
 
-/** Some problems last only for a moment, for example between the arrival of a release and that of its timestamp. */
+/**
+ * A problem is printed only if it lasts this long. Some problems are brief, for example between the arrival of a release and the arrival of
+ * its timestamp.
+ */
 const problemDelayMs = 3000
 
-/** Prints each problem once, if it lasts. */
+/** Returns a function that prints each problem once, after the problem has lasted for `problemDelayMs`. */
 function createProblemPrinter(output: Io): (problems: readonly string[], at: string) => void {
   const known = new Map<string, NodeJS.Timeout>()
   return (problems, at) => {

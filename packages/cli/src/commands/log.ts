@@ -75,7 +75,7 @@ function timeOf(text: string, nowMs: number): string {
   }
 }
 
-/** Prints the local time, the writer and the text. Only the peer's own lines have further fields. */
+/** Formats a JSON log line as the local time, the writing process and the message. Only the peer's own lines have further fields. */
 function toPlain(line: string): string {
   const {
     time,
@@ -94,7 +94,7 @@ function toPlain(line: string): string {
 
 async function checkLog(options: PeerOptions, io: Io): Promise<void> {
   const directory = dataDirectoryOf(options, io)
-  // Ask a running peer for its last line before reading the files, so that they already contain that line.
+  // Fetch the last audit entry from a running peer before reading the files, so that the files are sure to contain that entry.
   const running = await withPeer(options, io, client => client.status()).catch(unlessCode('PeerNotRunning'))
   const { flaw, head, ...check } = await checkAudit(directory, running?.audit)
   if (flaw !== undefined) {

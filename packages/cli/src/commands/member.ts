@@ -86,15 +86,16 @@ function addRevoke(member: Command): void {
       }
       const change = revoked(named, status, io)
       const signing = await admitWitnessed(named, status, options, io)
-      // Expired serials stay revoked. Their holders would otherwise pass for lapsed members, which a renewal admits again.
+      // Keep expired serials in the revocation list. Otherwise their holders would look like members with an expired certificate, and a
+      // renewal would admit them again.
       await changeAdmission(() => change, signing, io)
     })
   addAdmissionOptions(command, 'revocation.json')
 }
 
 /**
- * Admits by name the members that a revoked peer has confirmed, because they would lapse with their invitation. Returns the options for
- * the revocation, which reuse the open keystore.
+ * Signs new certificates for the members whose use of an invitation was confirmed by a peer that is being revoked. Otherwise their
+ * membership would end when the invitation expires. Returns the options for the revocation, which reuse the open keystore.
  */
 async function admitWitnessed(
   { peers, serials }: Named,
@@ -128,7 +129,7 @@ function failedAt(version: number, { peers }: PeerStatus): readonly string[] {
   )
 }
 
-/** No peer knows more peers than this, so `why` lists all of them. */
+/** An upper bound on the number of peers that one peer knows. With this limit, `why` lists all of them. */
 const knownPeersMax = 100_000
 
 /**
@@ -138,7 +139,7 @@ const knownPeersMax = 100_000
  */
 function waitedFor(version: number, { versions }: Why, status: PeerStatus): readonly string[] {
   const gates = versions.find(each => each.version === version)?.gates ?? []
-  // Take only the first closed gate. The peers that later gates wait for may be honest, and held up by that first gate too.
+  // Use only the first closed gate. The peers that later gates wait for may be honest, and merely blocked by the same first gate.
   const peers = (gates.find(({ open }) => !open)?.waitsFor ?? []).filter(peer => peer !== status.peer)
   const size = status.peers.filter(({ admitted }) => admitted).length + 1
   if (peers.length > 0 && peers.length <= size / 2) return peers
@@ -193,8 +194,8 @@ function undone({ serials, peers }: Named, { revoked: held, excluded }: Admissio
 }
 
 /**
- * Builds the admission change that gives up missing pages. It repeats the removals that this peer remembers from earlier pages.
- *
+ * Builds the admission change that abandons missing pages of the admission document. The change repeats the revocations and exclusions that
+ * this peer still has from earlier pages.
  * @throws InstarError BadInput if a page is not missing
  */
 async function withoutPages(
@@ -266,7 +267,7 @@ function toGoneEntries(named: readonly string[], { peer: self, peers, admission 
     if (peer === self) throw new InstarError('BadInput', `${shortPeer(peer)} is the local peer, and it is running.`)
     if (excluded.has(peer) && excluded.get(peer) === undefined)
       throw new InstarError('BadInput', `${shortPeer(peer)} is revoked, so no peer waits for it.`)
-    // The local peer forgets the announcements of gone members, and a list may name one again.
+    // Fall back to the existing entry, because the local peer deletes the announcements of gone members, and the user may name such a member again.
     const upToEpoch = epochs.get(peer) ?? excluded.get(peer)
     if (upToEpoch !== undefined) return { peer, upToEpoch }
     throw new InstarError('BadInput', `${shortPeer(peer)} has never sent an announcement, so no peer waits for it.`)
@@ -298,7 +299,7 @@ function addGroup(member: Command): void {
       const status = await withPeer(options, io, client => client.wholeStatus())
       const add = await resolveForSigning(options.add ?? [], status, io)
       const remove = await resolveForSigning(options.remove ?? [], status, io)
-      // It would grant no slot, and so block the whole group.
+      // A peer without a service never grants another member a slot to go down, so it would block the whole group.
       const idle = [status, ...status.peers].find(each => add.includes(each.peer) && !hasService(each))
       if (idle !== undefined)
         throw new InstarError('BadInput', `${idle.peer} has no service, so it cannot be in a group.`)

@@ -122,7 +122,7 @@ function foldersIn(adopt: Options['adopt']): string[] {
   return [adopt?.data ?? [], Object.values(adopt?.volumes ?? {})].flat()
 }
 
-/** A program would not see the folder of a volume that it does not declare. */
+/** Refuses to adopt a folder for a volume that no program declares, because the program would never see that folder. */
 function assertVolumesDeclared({ adopt }: Options, modules: GenesisInit['modules']): void {
   const declared = modules.flatMap(({ module }) => foldersOf(module.builtProgram?.program))
   const name = Object.keys(adopt?.volumes ?? {}).find(each => !declared.includes(each))
@@ -133,7 +133,7 @@ function assertVolumesDeclared({ adopt }: Options, modules: GenesisInit['modules
     )
 }
 
-/** The adoption checks its folders too, but only after the passphrase and the build. */
+/** Checks early that the folders of `--adopt` exist. The adoption checks this too, but only after the passphrase prompt and the slow build. */
 async function assertAdoptedExist({ adopt }: Options, io: Io): Promise<void> {
   for (const folder of foldersIn(adopt))
     if (!(await isThere(resolve(io.cwd, folder))))
@@ -206,7 +206,7 @@ async function create(run: readonly string[], options: BuildOptions, io: Io): Pr
       throw thrown
     })
   await maybeHideFromGit(options.keys, io)
-  // The operator of the first peer has typed the program's command, which is consent to run it.
+  // `--program` implies `allowPrograms` for the first peer, because its operator has typed the program's command.
   const config = defined({
     name: options.name,
     ...(options.isWithoutService
@@ -228,7 +228,7 @@ async function create(run: readonly string[], options: BuildOptions, io: Io): Pr
   await install?.()
 }
 
-/** Checks the machine before any key exists. The returned function installs the first peer. */
+/** Checks that the machine allows an installation, before any key is created. The returned function installs the first peer. */
 function prepareInstall(dataDirectory: string, options: Options, io: Io): () => Promise<void> {
   assertInstallable(dataDirectory, options)
   if (contains(dataDirectory, resolve(io.cwd, options.keys)))

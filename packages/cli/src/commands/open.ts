@@ -13,7 +13,7 @@ export function addOpen(program: Command): void {
     .option('--port <number>', 'the port on 127.0.0.1 (default: a free one)', parseCount)
     .examples('instar open --data ./one', 'ssh -t -L 7070:127.0.0.1:7070 my-server instar open --port 7070')
     .run(async (io, options: PeerOptions & { readonly port?: number }) => {
-      // Report a wrong folder here, instead of serving a page that waits for ever.
+      // Contact the peer first, so that a wrong data directory causes an error instead of a page that never loads.
       await withPeer(options, io, client => client.status())
       const { url, close } = await serveDashboard({ dataDirectory: dataDirectoryOf(options, io), port: options.port })
       const interrupted = Promise.withResolvers<undefined>()

@@ -33,7 +33,7 @@ async function backUp(io: Io, name: string, options: PeerOptions): Promise<void>
     const message = `${dirname(file)} is not a folder in which you can write: create it, or name another one.`
     throw new InstarError('BadInput', message, { cause })
   })
-  // The backup would replace the entry itself, such as /dev/stdout, or a link to another disk.
+  // Refuse anything but an ordinary file. The backup would replace a path such as /dev/stdout or a symbolic link, instead of writing to its target.
   if ((await lstat(file).catch(unlessMissing))?.isFile() === false)
     throw new InstarError('BadInput', `${name} is a link, a pipe or a device: name an ordinary file.`)
   const { writeBackup } = await import('@instar/node/backup')
@@ -72,7 +72,7 @@ export interface RestoreOptions extends JsonOptions, InstallOptions {
   readonly queuedCalls?: 'send' | 'drop'
 }
 
-/** Carries out `instar peer restore --as-is`. */
+/** Runs `instar peer restore --as-is`, which accepts a data folder that the operator has restored by hand. */
 export async function restoreAsIs(io: Io, name: string | undefined, options: RestoreOptions): Promise<void> {
   if (name !== undefined) throw new InstarError('BadInput', `--as-is takes no file or version: leave out ${name}.`)
   const { acceptDataFolder } = await import('@instar/node/backup')
@@ -89,7 +89,7 @@ export async function restoreAsIs(io: Io, name: string | undefined, options: Res
   )
 }
 
-/** Carries out `instar peer restore` for a backup. */
+/** Runs `instar peer restore` with a backup file. */
 export async function restoreFile(io: Io, name: string, options: RestoreOptions): Promise<void> {
   const installs = options.install === true
   const [file, dataDirectory] = [resolve(io.cwd, name), (installs ? newDirectoryOf : dataDirectoryOf)(options, io)]
@@ -122,7 +122,7 @@ export async function restoreFile(io: Io, name: string, options: RestoreOptions)
         return confirm(question, options, io)
       }
     })
-  // The peer's user may be unable to open the backup.
+  // Open the file before switching to the peer's user, who may not be allowed to read it.
   const result = await closing(await open(file), opened => asUser(dataDirectory, () => restore(opened)))
   const { restored, aside, peer, version, made } = result
   io.result(result, () => [

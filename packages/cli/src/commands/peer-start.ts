@@ -51,7 +51,7 @@ export function addPeerStart(peer: Command): void {
     .run(async (io, options: Options) => {
       const dataDirectory = (options.install === true ? newDirectoryOf : dataDirectoryOf)(options, io)
       const installs = usesSystemd(command, dataDirectory, options)
-      // The launcher passes these options on in its own way.
+      // Under the launcher, ignore the options that `--install` has left for the unit, because the launcher passes them in `INSTAR_OPTIONS`.
       const left = io.env['INSTAR_RUNS_AS'] === undefined ? optionsLeftForUnit(dataDirectory) : {}
       if (left.ticket === undefined) await assertBegun(dataDirectory)
       await (installs ? install : start)({ ...left, dataDirectory, ...settingsOf(options, io) }, options, io)
@@ -86,7 +86,8 @@ export function addJoin(program: Command): void {
       'instar join --install --allow-programs --file production.env < invitation.txt'
     )
     .run(async (io, argument: string, options: Options & AdoptOptions) => {
-      // Several messages advise a new ticket for an existing peer. For root, that may be the installed one.
+      // Several error messages tell the user to run `instar join` again for an existing peer. When root does that, the default data
+      // directory may be that of the installed peer.
       const isForExisting = options.install !== true && process.geteuid?.() === 0
       const dataDirectory = (isForExisting ? dataDirectoryOf : newDirectoryOf)(options, io)
       const installs = usesSystemd(command, dataDirectory, options)
@@ -98,7 +99,10 @@ export function addJoin(program: Command): void {
     })
 }
 
-/** Whether systemd must run the peer. A second process could not use the directory of the installed peer, so the command restarts its unit. */
+/**
+ * Whether systemd must run the peer. That is also true for a peer that is already installed: a second process could not use its directory,
+ * so the command restarts its unit.
+ */
 function usesSystemd(command: Command, directory: string, { install: isAsked }: Options): boolean {
   if (isAsked !== true && (!isInstalled(directory) || isInUnit())) {
     command.refuse(installFlags, 'without --install')
@@ -126,12 +130,12 @@ async function start(peer: NodeOptions, options: Options & AdoptOptions, io: Io)
   await maybeAdopt(options, data, io)
   if (peer.onlineKeys === undefined) return launchPeer(io, peer, [])
   const { isOptedIn } = await import('@instar/node')
-  // An update restarts the peer when no person is there to type the passphrase.
+  // With `selfUpdate`, never prompt for the passphrase, because an update restarts the peer when no operator is present to type it.
   const keys = onlineKeysOf(options, { ...io, canAsk: io.canAsk && !(await isOptedIn(peer)) })
   return launchPeer(io, { ...peer, ...keys }, keyWordsOf(options, io))
 }
 
-/** Returns the options for online keys. Their paths are absolute, because systemd starts the peer in another folder. */
+/** Returns the command-line arguments for online keys. Their paths are absolute, because systemd starts the peer in another folder. */
 function keyWordsOf({ onlineKeys = '', passphraseFile, signer }: Options, io: Io): string[] {
   return [
     ...['--online-keys', resolve(io.cwd, onlineKeys)],
@@ -140,7 +144,10 @@ function keyWordsOf({ onlineKeys = '', passphraseFile, signer }: Options, io: Io
   ]
 }
 
-/** Reads the ticket. @throws InstarError BadTicket, or BadInput for an invitation on the command line, or if `--file` needs the same input */
+/**
+ * Reads the ticket or invitation from the argument or from standard input.
+ * @throws InstarError BadTicket, or BadInput for an invitation on the command line, or if `--file` also needs standard input
+ */
 async function ticketOf(argument: string, { file }: Options, io: Io): Promise<string> {
   if (argument === '-') {
     if (!io.canAsk && (file === '-' || file === '/dev/stdin'))

@@ -30,7 +30,8 @@ export function addPeerUninstall(peer: Command): void {
       }
       assertMayInstall()
       await runTool('systemctl', 'disable', '--now', unitName)
-      // systemd would go on listing a unit that has failed. The command fails for other units.
+      // Without `reset-failed`, systemd would keep listing a unit that has failed. Ignore the error that the command returns for a unit
+      // that has not failed.
       await runTool('systemctl', 'reset-failed', unitName).catch(() => undefined)
       await rm(unitFile)
       await runTool('systemctl', 'daemon-reload')

@@ -60,10 +60,13 @@ function addPeerApprove(peer: Command): void {
   addDryRunOption(command)
 }
 
-/** A peer checks its machine only when its turn has come. The command waits this long for the result. */
+/**
+ * How long `approve --now` waits for the peer to check its machine, such as the free disk space. A peer runs that check only when it is
+ * about to upgrade.
+ */
 const machineCheckMs = 2000
 
-/** Returns the problem at the peer's machine that no approval ends. */
+/** Returns a local problem, such as a full disk, that blocks the upgrade despite the approval. Polls for up to `waitMs`. */
 async function whyStillBlocked(
   version: number,
   waitMs: number,
@@ -71,7 +74,7 @@ async function whyStillBlocked(
   io: Io
 ): Promise<string | undefined> {
   for (let leftMs = waitMs; ; leftMs -= lookEveryMs) {
-    // The approval holds even if this question fails, for example because an update restarts the peer.
+    // Ignore a failed status request, for example while an update restarts the peer. The approval has already succeeded.
     const status = await withPeer(options, io, client => client.status()).catch(() => undefined)
     const problem = status?.problemRecords.find(each => isBlocking(each.code) && (each.version ?? 0) <= version)
     const isWaiting = status?.versions.some(each => each.version === version && each.phase === 'waiting')

@@ -277,7 +277,10 @@ async function uploadRoutelessBundle(client: ControlClient, scratch: string): Pr
   await uploadBundles(client, [routelessBundleId], scratch, () => undefined)
 }
 
-/** Returns a folder with all bundles of a path, each under its id. Bundles that must be built go to the workplace. */
+/**
+ * Returns a folder that contains all bundles of a source, each in a subfolder named after its id. Bundles that must be built first are
+ * written to a temporary folder.
+ */
 async function bundlesIn(source: NamedSource, workplace: Workplace): Promise<string> {
   const { kind, path } = source
   if (existsSync(join(path, 'descriptor.json')) && isFolder(join(path, 'bundles'))) return join(path, 'bundles')

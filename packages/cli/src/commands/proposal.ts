@@ -164,7 +164,10 @@ async function show(file: string, options: ShowOptions, io: Io): Promise<void> {
   ])
 }
 
-/** An outdated proposal has no plan, but its signers must still be able to read it. */
+/**
+ * Returns the plan of a proposed upgrade. For an outdated proposal, it only prints a warning, because signers must still be able to read
+ * that proposal.
+ */
 async function maybePlan(
   change: UpgradeChange,
   path: string,

@@ -25,7 +25,7 @@ interface SourceOptions extends RepairOptions, ProgramOptions {
 
 type Words = readonly [string, ...string[]]
 
-/** The options that only a release of the service has. */
+/** The options that apply only to a release of the service, and not to an update of Instar. */
 const serviceFlags = [
   'before-last',
   'needs',

@@ -66,7 +66,7 @@ export function addRevert(program: Command): void {
 async function revert(options: Options, io: Io): Promise<void> {
   let view: NetworkView | undefined = await readNetwork(options, io)
   const named = options.channel && channelsNamed(options.channel, view.log, view.status)
-  // Each channel returns to its own previous code, with a version of its own.
+  // Each channel returns to its own previous code, so each needs its own new version.
   for (const channel of channelsToRevert(view.log, named)) {
     await revertIn(channel, view ?? (await readNetwork(options, io)), options, io)
     view = undefined
@@ -92,7 +92,7 @@ async function revertIn(channel: string, before: NetworkView, options: Options, 
   if (result.outcome === 'publish')
     return releaseUpgrade(await proposeDraft(result.draft, view.trust), view, options, io)
   if (result.outcome === 'done') {
-    // An ordinary halt would let the next release inherit from the version.
+    // If the version has only an ordinary halt, halt it again as a revert. Otherwise the next release would inherit the version's settings.
     if (haltOf(status, version) !== undefined && !isReverted(status, version)) await halt(log, version, options, io)
     const words = `No known peer has committed version ${version}, so the halt is enough. The next release supersedes it.`
     io.result({ reverted: version, done: true }, () => words)
@@ -108,7 +108,7 @@ async function revertIn(channel: string, before: NetworkView, options: Options, 
 
 async function halt(log: VersionLog, version: number, options: Options, io: Io): Promise<void> {
   const { classes } = entryOf(log, version).descriptor
-  // Only a future simulation object runs the release's code before the upgrade.
+  // Unloading is needed only if the release has a future simulation object, because no other code of a release runs before the upgrade.
   const unload = classes.some(each => each.future !== undefined)
   const reason = options.reason === undefined ? revertMark : `${revertMark}: ${options.reason}`
   const make = proposeOrder({ version, order: 'halt', reason, unload }, options, io)
@@ -121,7 +121,7 @@ async function halt(log: VersionLog, version: number, options: Options, io: Io):
   )
 }
 
-/** Waits up to `--timeout` until each live peer has either committed the halted version or announced that it has stopped. */
+/** Waits up to `--timeout` until no live peer is still installing the halted version, running its trial or rolling it back. */
 async function awaitRollbacks(version: number, options: Options, io: Io): Promise<void> {
   const endMs = io.now() + options.timeout
   const isUndecided = (status: PeerStatus): boolean =>

@@ -120,7 +120,10 @@ function tableOf(calls: readonly ShownQueuedCall[], output: Output): Lines {
   return output.table(['ID', 'TO', 'COMMAND', 'VERSION', 'QUEUED', 'ATTEMPTS', 'LAST ERROR', 'HAS RUN'], rows)
 }
 
-/** The service can queue calls to any text, such as a mistyped id. So a queued receiver comes before the name of a peer. */
+/**
+ * Resolves the value of `--to`. The service can queue calls to any string, such as a mistyped id. So an exact match among the queued
+ * receivers takes priority over a peer's name.
+ */
 function receiverOf(text: string, options: PeerOptions, io: Io): Promise<string> {
   return withPeer(options, io, async client =>
     (await client.queuedCalls(1, text)).length > 0 ? text : resolvePeer(text, await client.wholeStatus())

@@ -80,7 +80,10 @@ export function addStatus(program: Command): void {
     })
 }
 
-/** At a support member, returns the cause and the last lines of one other member's failure, or says why that member sends none. */
+/**
+ * If the local peer is a support member, returns the cause and the last output lines of one other member's failure. If that member shares
+ * no output, the text says why.
+ */
 async function failureLines({ admission, peers }: PeerStatus, options: Options, io: Io): Promise<readonly string[]> {
   const troubled = peers.flatMap(({ peer, admitted, reachable, versions }) => {
     const found = versions.findLast(each => reportsFailure(each) || each.doubt !== undefined)
@@ -88,7 +91,7 @@ async function failureLines({ admission, peers }: PeerStatus, options: Options, 
   })
   const first = troubled.find(each => each.reachable) ?? troubled[0]
   if (admission.isMarked !== true || first === undefined) return []
-  // The status must be shown even if this question fails.
+  // Ignore a failure of this request, because the status must be shown anyway.
   const why = await withPeer(options, io, client => client.why(first.peer)).catch(() => undefined)
   const cause = why?.versions.find(each => each.version === first.version)?.summary
   if (why === undefined || cause === undefined) return []
@@ -116,7 +119,7 @@ export function addWhy(program: Command): void {
     })
 }
 
-/** Prints how far a version has come at all admitted peers. */
+/** Prints the roll-out state of a version at all members. */
 async function showRollOut(asked: number | 'newest', options: Options, io: Io): Promise<void> {
   const limit = options.peers === true ? undefined : peerRowsMax
   const [rollOut, status] = await withPeer(options, io, client =>

@@ -97,7 +97,11 @@ async function printInvitation(io: Io, options: InviteOptions): Promise<void> {
   })
 }
 
-/** Signs an invitation for a ticket. The members that the ticket names are its witnesses. @throws InstarError BadInput, KeyNotAuthorized */
+/**
+ * Signs an invitation. The members whose addresses are in the ticket become its witnesses, which confirm that a new peer has joined in
+ * time.
+ * @throws InstarError BadInput, KeyNotAuthorized
+ */
 async function invite(client: ControlClient, ticket: string, options: InviteOptions, io: Io) {
   const { createInvitation } = await import('@instar/signer')
   const { group = [], memberFor: memberMs = Infinity } = options

@@ -89,7 +89,10 @@ async function create(io: Io, name: string, options: CreateOptions): Promise<voi
   await changeAdmission(change, { ...options, onSaved }, aside)
 }
 
-/** @throws InstarError BadInput if no served version has one of these methods */
+/**
+ * Checks that each of these methods exists in a served version.
+ * @throws InstarError BadInput if a method does not
+ */
 async function assertMethodsExist(
   methods: readonly string[],
   client: ControlClient,
@@ -101,7 +104,7 @@ async function assertMethodsExist(
   const { className, methods: current } = await contractAt()
   const known = new Set(current.map(each => each.name))
   for (let version = low; version <= high && methods.some(name => !known.has(name)); version++) {
-    // A peer of another class may not serve this version.
+    // Ignore an error, because with `--class` the request can go to a peer that does not serve this version.
     const contract = await contractAt(version).catch(() => undefined)
     for (const { name } of contract?.methods ?? []) known.add(name)
   }

@@ -91,7 +91,10 @@ async function readMirror(io: Io, source: string, options: ImportOptions): Promi
   assertUsed(changes)
 }
 
-/** @throws CheckFailed if the source has new documents, and the peer could use nothing of it */
+/**
+ * Checks that an import has had an effect.
+ * @throws CheckFailed if the source has new documents, but the peer has accepted no document and no bundle
+ */
 function assertUsed({ documents, unused, bundles }: Carried): void {
   if (unused > 0 && documents + bundles.length === 0)
     throw new CheckFailed('Nothing was imported, because the peer cannot verify the new documents: export them again.')

@@ -15,7 +15,7 @@ import type { JsonOptions } from '../options/global.js'
 import { defaultProposalFolder } from '../options/upgrade.js'
 import { collect, parseCount } from '../options/values.js'
 
-/** The seed of a run. With a path, only one history of that run is repeated. */
+/** The random seed of a check. If `path` is set, the check repeats only that one history (sequence of calls and events). */
 type Seed = Pick<CheckUpgradeInit, 'seed' | 'path'>
 
 interface Options extends JsonOptions {
@@ -156,7 +156,8 @@ async function checkModules(
     const built = []
     for (const [i, entry] of entries.entries()) {
       const bundle = await buildBundle({ entry, outDir: join(folder, String(i)) })
-      // The record needs the id of the released bundle, which covers the assets. The check itself needs no assets, so they may be missing.
+      // The check record needs the id that the bundle will have when released, which depends on its assets. Ignore a failure to build them,
+      // because the check itself needs no assets.
       const released = mayHaveAssets(bundle) ? await inspectClass(bundle, entry).catch(() => undefined) : undefined
       built.push({ id: (released?.built ?? bundle).bundle, path: join(folder, String(i), 'files', bundle.entry) })
     }

@@ -55,7 +55,7 @@ export function addUpgradeNew(upgrade: Command): void {
   addDryRunOption(command)
 }
 
-/** A folder that contains only a Git repository counts as empty. */
+/** Throws if the folder is not empty. A missing folder, or one that contains only a Git repository, counts as empty. */
 async function assertEmpty(folder: string): Promise<void> {
   const existing = await readdir(folder).catch((thrown: unknown) => {
     const { code } = thrown as NodeJS.ErrnoException
@@ -137,11 +137,11 @@ const tsconfig = {
     allowImportingTsExtensions: true,
     erasableSyntaxOnly: true,
     verbatimModuleSyntax: true,
-    // A page can import a stylesheet, which has no types.
+    // A web page's script can import a stylesheet, which has no type declarations.
     noUncheckedSideEffectImports: false,
     skipLibCheck: true
   },
-  // No class imports the scripts of its page.
+  // List the scripts of web pages explicitly, because no class imports them.
   include: ['*.ts', '**/public/**/*.ts']
 }
 

@@ -1,21 +1,31 @@
-// V8 doubles its young generation whenever enough objects have survived, however long that took. Light but steady work thus takes it to
-// 128 MB, which is more than the rest of a peer. A fixed limit (`--max-semi-space-size`) would slow down a busy peer, and works only on
-// Node's command line. V8 reads the growth factor each time it wants to grow, so a running process can change it.
+// V8 doubles its young generation whenever enough objects have survived, however long that took. Even light, steady work thus grows it to
+// 128 MB, which is more than the rest of a peer uses. A fixed limit (`--max-semi-space-size`) would slow down a busy peer, and works only
+// on Node's command line. V8 reads the growth factor each time it wants to grow, so a running process can change that factor.
 //
 // In a small young generation, most objects of a burst of requests survive a collection. V8 may conclude that such objects live long, and
-// allocate them in the old generation from then on (pretenuring). Each would keep its finished request in memory until a major collection.
+// allocate them in the old generation from then on (pretenuring). Each such object would keep its finished request in memory until a major
+// collection.
 
 import { PerformanceObserver } from 'node:perf_hooks'
 import { getHeapSpaceStatistics, setFlagsFromString } from 'node:v8'
 import type { Peer } from '@instar/node'
 
-/** A process is busy while it has this many garbage collections within this time. */
+/** The process counts as busy if it has had this many garbage collections within this time. */
 const busy = { collections: 50, withinMs: 5000 }
-/** A release or a large roster alone would reach that number, and gains little from more memory. So only the collections of this time count meanwhile. */
+/**
+ * While the peer installs a release or mostly handles gossip, only the collections within this shorter window count. Such background work
+ * would otherwise count as busy, but gains little from more memory.
+ */
 const backgroundWithinMs = 500
-/** V8 may let the heap reach four times its live size. Dead objects hold native memory too, which `malloc` does not return later. */
+/**
+ * The heap limits under light load. By default, V8 may let the heap grow to four times its live size. Unreachable objects also hold native
+ * memory, which `malloc` does not return to the system later.
+ */
 const lightLoad = { youngBytesMax: 32 * 2 ** 20, heapGrowthPercent: 20 }
-/** In a smaller young generation, each batch of gossip would survive two collections, and fill the old generation. */
+/**
+ * The heap settings while the peer mostly handles gossip. In a smaller young generation, each batch of gossip would survive two
+ * collections, and fill the old generation.
+ */
 const gossipLoad = { youngBytes: 12 * 2 ** 20, heapGrowthPercent: 30 }
 
 /**
@@ -39,7 +49,7 @@ export function limitYoungGeneration(
     if (isGossiping || peer.isInstalling())
       timesMs = timesMs.filter(each => performance.now() - each < backgroundWithinMs)
     const isBusy = performance.now() - (timesMs.at(-busy.collections) ?? -Infinity) < busy.withinMs
-    // In a large young generation, collections are rare even under full load.
+    // Also check the size of the young generation. If it is large, collections are rare even under full load, so their rate does not show the load.
     const youngBytes = getHeapSpaceStatistics().find(each => each.space_name === 'new_space')?.space_size ?? 0
     const usual = youngBytes > lightLoad.youngBytesMax ? 0 : lightLoad.heapGrowthPercent
     setHeapGrowth({ usual: isBusy ? 0 : isGossiping ? gossipLoad.heapGrowthPercent : usual })

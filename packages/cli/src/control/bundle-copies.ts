@@ -5,12 +5,12 @@ import type { Io } from '../io.js'
 import type { ControlClient } from './control-client.js'
 
 const lookEveryMs = 250
-/** A peer gets this long to begin a download, before the next peer is asked. */
+/** How long a peer has to begin downloading a bundle, before the command requests the download from the next peer. */
 const turnMs = 2000
-/** A log gets its first line on a download after this time. The pauses between its lines then double. */
+/** If the output is not a terminal, the first line of download progress appears after this time. The intervals between lines then double. */
 const firstLineMs = 3000
 
-/** Lets the local peer download a bundle that it lacks, if a connected member has it. Gives up after `patienceMs` without progress. */
+/** Lets the local peer download a bundle that it lacks, if a connected member has it. Gives up after `idleTimeoutMs` without progress. */
 export async function maybeFetchBundle(
   client: ControlClient,
   bundle: string,
@@ -23,11 +23,11 @@ export async function maybeFetchBundle(
 }
 
 /**
- * Waits until a connected member has a bundle. If none downloads it, for example because all run on another platform, asks one after the
- * other to keep it. Gives up after `patienceMs` without progress, or at once if no member answers.
- *
- * @param assertWanted runs before each question, and throws to end the wait
- * @returns the last answers of the members
+ * Waits until a connected member has a complete copy of a bundle. If no member downloads it, for example because all run on another
+ * platform, requests each member in rotation to store it. Gives up after `idleTimeoutMs` without progress, or at once if no member
+ * responds.
+ * @param assertWanted runs before each poll, and throws to end the wait
+ * @returns the download states that the members reported last
  */
 export function handOverBundle(
   client: ControlClient,
@@ -52,7 +52,7 @@ export function handOverBundle(
   return followCopies(bundle, look, patienceMs, io)
 }
 
-/** Prints the progress of the most advanced copy until one is complete. */
+/** Polls the peers' downloads of a bundle until one is complete, and prints the progress of the most advanced download. */
 async function followCopies(
   bundle: string,
   look: () => Promise<readonly BundleCopy[]>,
@@ -64,7 +64,7 @@ async function followCopies(
   let nextLineMs = firstLineMs
   let last: readonly BundleCopy[] = []
   try {
-    // Only the pauses count, because a single look can take long on a slow line.
+    // Only the sleeps between polls count towards the timeout, because a single poll can take long on a slow connection.
     for (let idleMs = 0; idleMs <= patienceMs; idleMs += lookEveryMs) {
       const copies = await look()
       if (copies.length > 0) last = copies

@@ -19,7 +19,10 @@ export async function requestConfig(io: Io, options: PeerOptions, wanted?: Confi
   return asPeerUser(directory, () => stoppedPeerConfig(directory, wanted))
 }
 
-/** Makes a change, or only checks it in a dry run. Asks before it marks a volume as kept. */
+/**
+ * Changes a peer's configuration, or only validates the change in a dry run. Asks for confirmation before it marks a volume as kept,
+ * because backups omit such a volume.
+ */
 export async function changeConfig(
   io: Io,
   options: PeerOptions & ConfirmOptions,
@@ -36,7 +39,10 @@ export async function changeConfig(
   return requestConfig(io, options, { ...wanted, dryRun: options.dryRun === true })
 }
 
-/** The peer guards only the keystores that it knows of. So the command looks for others, in a folder and in its direct subfolders. */
+/**
+ * Throws if a folder or one of its direct subfolders contains a signing key, which the service could then read. The peer itself protects
+ * only the keystores that it knows of.
+ */
 async function assertNoSigningKeys(folder: string): Promise<void> {
   const keyFile = '@(root|targets|snapshot|timestamp|halt|admission)-????????.key.json'
   for await (const file of glob(`{,*/,.*/}${keyFile}`, { cwd: `${folder}/` }))

@@ -70,7 +70,7 @@ function isAbort(thrown: unknown): boolean {
   return name === 'AbortError' || name === 'TimeoutError' || code === 'ECONNRESET'
 }
 
-/** Repeats an operation while the local peer restarts for an update of Instar. The operation must be safe to repeat. */
+/** Retries an operation while the local peer restarts for an update of Instar. The operation must be idempotent. */
 export async function acrossRestarts<T>(operation: () => Promise<T>, io: Io): Promise<T> {
   for (let sinceMs: number | undefined; ;)
     try {
@@ -83,7 +83,10 @@ export async function acrossRestarts<T>(operation: () => Promise<T>, io: Io): Pr
     }
 }
 
-/** Whether a restart of the local peer can cause this error. Each start has a new secret, so access can be denied for a moment. */
+/**
+ * Whether a restart of the local peer can cause this error. That includes `AccessDenied`, because the control API gets a new secret at each
+ * start.
+ */
 export function isPeerAway(thrown: unknown): boolean {
   return /^(PeerNotRunning|Stopped|AccessDenied|ECONNRESET|EPIPE)$/.test(errorCodeOf(thrown))
 }

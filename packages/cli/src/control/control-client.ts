@@ -59,7 +59,7 @@ import {
   type Why
 } from '@instar/node/control'
 
-/** A typed client for the control API of a running peer. If the peer answers with an error, the client throws the same error. */
+/** A typed client for the control API of a running peer. If the peer responds with an error, the client throws the same error. */
 export type ControlClient = ReturnType<typeof createControlClient>
 
 /** Number of peers fetched per request, the maximum that the control API allows. */
@@ -70,7 +70,7 @@ export function createControlClient(access: ControlAccess, signal?: AbortSignal)
   const open = (method: string, path: string, body?: Body) => send({ ...access, method, path, signal }, body)
   const ask = async <T>(method: string, path: string, body?: Body): Promise<T> => {
     const answer = (await json(await open(method, path, body))) as T
-    // An abort can cut the answer short without an error. So check the signal before using the answer.
+    // An abort can truncate the response without an error. So check the signal before using the response.
     signal?.throwIfAborted()
     return answer
   }
@@ -96,7 +96,7 @@ export function createControlClient(access: ControlAccess, signal?: AbortSignal)
       peers: await peers()
     }),
     overview: (): Promise<Overview> => ask('GET', '/v1/overview'),
-    /** Lists all members by default. A peer of Instar 0.4.0 ignores `limit`. */
+    /** Returns the progress of a version's roll-out, by default with all members. A peer of Instar 0.4.0 ignores `limit`. */
     rollOut: (version?: number, limit = Number.MAX_SAFE_INTEGER): Promise<RollOut> =>
       ask('GET', `/v1/roll-out?${toQuery({ version, limit })}`),
     why: (peer?: string, limit = 20): Promise<Why> => ask('GET', `/v1/why?${toQuery({ limit, peer })}`),
@@ -106,7 +106,7 @@ export function createControlClient(access: ControlAccess, signal?: AbortSignal)
       (await ask<{ lines: string[] }>('GET', `/v1/log?lines=${linesMax}`)).lines,
     searchLog: (query: LogQuery): Promise<{ lines: string[]; next: string }> => ask('GET', `/v1/log?${toQuery(query)}`),
     restart: (process?: string): Promise<ConfigReport> => ask('POST', '/v1/restart', defined({ process })),
-    /** Sends lines of JSON, and returns the lines of the answer. */
+    /** Streams JSON lines to the peer's `exec` endpoint, and returns the response as a stream of lines. */
     exec: (lines: AsyncIterable<Uint8Array>): Promise<Readable> => open('POST', '/v1/exec', lines),
     approve: (
       version: number,
@@ -142,7 +142,10 @@ export function createControlClient(access: ControlAccess, signal?: AbortSignal)
       ask('POST', '/v1/rehearsals', version === undefined ? {} : { version }),
     contract: (request: ContractRequest): Promise<DescribedContract> => ask('GET', `/v1/contract?${toQuery(request)}`),
     call: (call: CallRequest): Promise<CallAnswer> => ask('POST', '/v1/calls', { ...call } as Json),
-    /** Returns the results of a query, which end when the peer stops. Once the first one has arrived, only `until` cancels them. */
+    /**
+     * Subscribes to a query, and returns its results until the peer stops. After the first result has arrived, only the signal `until`
+     * cancels the subscription.
+     */
     async watch(query: WatchQuery, until: AbortSignal): Promise<AsyncIterable<WatchedResult>> {
       const response = send({ ...access, method: 'POST', path: '/v1/watch', signal: until }, { ...query } as Json)
       return untilError(readEvents(await (signal === undefined ? response : unlessAborted(response, signal))))
@@ -173,7 +176,7 @@ export function createControlClient(access: ControlAccess, signal?: AbortSignal)
     bundle: (id: string): Promise<BundleState> => ask('GET', `/v1/bundles/${id}`),
     putManifest: (id: string, manifest: Uint8Array): Promise<BundleState> =>
       ask('PUT', `/v1/bundles/${id}/manifest`, manifest),
-    /** Uploads one file of a bundle. If `bytes` is an async iterable, the client sends each part before it takes the next one. */
+    /** Uploads one file of a bundle. If `bytes` is an async iterable, the client sends each chunk before it takes the next one. */
     putFile: (id: string, path: string, bytes: Uint8Array | AsyncIterable<Uint8Array>): Promise<BundleState> =>
       ask('PUT', `/v1/bundles/${id}/file?path=${encodeURIComponent(path)}`, bytes),
     putFiles: (id: string, bytes: AsyncIterable<Uint8Array>): Promise<BundleState> =>
@@ -224,7 +227,8 @@ async function send({ signal, authorization, ...target }: Target, body?: Body): 
     else asked.end(payload)
   })
   const status = response.statusCode ?? 0
-  // Builds from before the first release neither send nor check the header.
+  // Builds of Instar from before its first release neither send nor check the release header. So a response without that header comes from
+  // such a build.
   const isUnreleased = response.headers[releaseHeader] === undefined && (status < 300 || status === 404)
   const mismatch = isUnreleased ? releaseMismatch(target.path, instarVersion, '0.0.0') : undefined
   if (mismatch !== undefined) {
@@ -236,7 +240,7 @@ async function send({ signal, authorization, ...target }: Target, body?: Body): 
   throw toRemoteError(failure, status)
 }
 
-/** Takes the next part only when the last one has left the process, so all parts can use the same buffer. */
+/** Streams a request body. Reads the next chunk only after the previous one is flushed, so all chunks can share one buffer. */
 async function sendParts(parts: AsyncIterable<Uint8Array>, asked: ClientRequest): Promise<void> {
   const write = promisify((part: Uint8Array, done: (error?: Error | null) => void) => void asked.write(part, done))
   for await (const part of parts) await write(part)
@@ -278,7 +282,7 @@ async function* untilError(events: AsyncIterable<WatchedResult | { error: unknow
   }
 }
 
-/** Creates an error from the peer's answer. It has the same class, code and detail as the error that the peer threw. */
+/** Creates an error from the peer's error response. It has the same class, code and detail as the error that the peer threw. */
 function toRemoteError(body: unknown, status: number): Error {
   const { code, message, detail } = readError(body)
   const instar = errorCodes.find((known): known is ErrorCode => known === code)

@@ -15,9 +15,8 @@ export function resolvePeer(text: string, status: PeerStatus): string {
 }
 
 /**
- * Like {@link resolvePeer}, for peers about which the user signs something. Any peer can announce any name, also that of a peer that is
- * unknown here. So the user must confirm the id behind a bare name, even with `--yes`.
- *
+ * Like {@link resolvePeer}, for peers that the user names in a signed document. Any peer can announce any name, including the name of a
+ * member that the local peer does not know. So the user must confirm the id behind a bare name, even with `--yes`.
  * @throws Refused if the user declines, InstarError `BadInput` without a terminal
  */
 export async function resolveForSigning(
@@ -41,10 +40,10 @@ export async function resolveForSigning(
 
 const endingLengthMin = 4
 
-/** Indexes the peers by name and by the end of their id, because one command can name thousands. */
+/** Indexes the peers by name and by id suffix, because one command can look up thousands of peers. */
 function indexPeers(status: PeerStatus) {
   const announced = [{ peer: status.peer, name: status.name, admitted: true }, ...status.peers]
-  // A group can list a member that this peer has forgotten, or has never heard of.
+  // Group members are indexed too, because a group can list a member that is missing from this peer's list of known peers.
   const listed = status.admission.groups.flatMap(({ members }) => members.map(peer => ({ peer })))
   return {
     byName: Map.groupBy(announced, ({ name }) => name),
@@ -73,6 +72,6 @@ function find(text: string, { byName, byEnding }: ReturnType<typeof indexPeers>)
       'BadInput',
       `Only a peer that is not admitted calls itself ${text}: if you mean that peer, give its id, ${peer}.`
     )
-  // A peer can search for a key whose id ends in a short word. So a text that could be a name needs the same confirmation.
+  // An attacker can generate keys until the peer id ends in a short word. So a suffix that looks like a name needs the same confirmation as a name.
   return { peer, isByName: named.length > 0 || /^[a-z0-9]{1,7}$/.test(text) }
 }

@@ -9,8 +9,8 @@ import { isPeerAway, withPeer } from './connect.js'
 const retryEveryMs = 500
 
 /**
- * Watches a query through the local peer until the signal aborts. After the first result, it waits through restarts of that peer, and
- * continues at the same target and version.
+ * Watches a query through the local peer until the signal aborts. After the first result, it reconnects whenever that peer restarts, and
+ * resumes with the same target peer and version.
  *
  * @throws CallError, InstarError as `withPeer`, and any error after the abort
  */

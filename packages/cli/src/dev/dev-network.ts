@@ -45,7 +45,7 @@ interface DevNetworkInit extends DevOptions {
 /** Real peers on this machine that run an author's code. Run only one operation at a time. */
 export class DevNetwork {
   readonly peers: DevPeer[] = []
-  /** The version that peers run before the upgrade. */
+  /** The version that peers run before the upgrade: version 1, or its newest patch or extension. */
   base = 1
   /** The version of the upgrade, if one is published. */
   upgrade: number | undefined
@@ -104,7 +104,7 @@ export class DevNetwork {
     })
   }
 
-  /** Says why the classes are no patches or extensions of the running ones, or returns undefined. */
+  /** Describes why the given classes cannot be released as patches or extensions of the running classes. Returns undefined if they can. */
   differenceTo({ classes }: Code): string | undefined {
     if (classes.length !== this.#code.classes.length) return 'The list of classes has changed'
     for (const [i, { facts: old }] of this.#code.classes.entries()) {
@@ -117,7 +117,7 @@ export class DevNetwork {
     return undefined
   }
 
-  /** Whether one of the classes adds to its running contract. */
+  /** Whether one of the given classes extends the contract of the running class with the same name. */
   isExtendedBy({ classes }: Code): boolean {
     return classes.some(
       ({ facts }) =>
@@ -243,7 +243,7 @@ export class DevNetwork {
   }
 }
 
-/** Works on all peers at once. It waits for all of them even if one fails, so that no work overlaps with the next operation. */
+/** Runs `work` for all peers concurrently. It waits for all of them even if one fails, so that no work overlaps with the next operation. */
 async function forAll(peers: readonly DevPeer[], work: (peer: DevPeer) => Promise<void>): Promise<void> {
   const all = peers.map(work)
   await Promise.allSettled(all)
@@ -290,16 +290,19 @@ interface Release {
   readonly modules: readonly BuiltClass[]
   /** The version that the peers run. The release supersedes all later ones. */
   readonly after: number
-  /** The classes of that version. */
+  /** The classes of the version `after`, which the peers run. */
   readonly classes: readonly BuiltClass[]
-  /** Whether the trial lasts as long as a descriptor allows, so that a peer can roll back. */
+  /** Whether the trial gets the maximum duration that a descriptor allows, so that the author can still roll a peer back. */
   readonly staysOnTrial: boolean
 }
 
 const dayMs = 86_400_000
 const yearMs = 365 * dayMs
 
-/** An author wants to see the errors of new code, so they cause no rollback. No version retires, so clients keep working. */
+/**
+ * The settings of every release in `instar dev`. Errors cause no rollback, because the author wants to see the errors of new code. No
+ * version retires, so clients keep working.
+ */
 const terms = {
   notes: '',
   schedule: { strategy: { type: 'eager' }, bundles: [], hints: [] },
@@ -322,7 +325,7 @@ class Publisher {
     this.#io = { ...io, result: () => undefined }
   }
 
-  /** Gives the next version to a peer that knows the newest one, and returns its number. @throws InstarError BadInput */
+  /** Publishes the next version through a peer that already has the newest version. Returns the new version's number. @throws InstarError BadInput */
   async publish(client: ControlClient, { title, modules, after, classes, staysOnTrial }: Release): Promise<number> {
     const io = this.#io
     const trust = await readTrust(client, io.now())
@@ -338,7 +341,7 @@ class Publisher {
       modules: modules.map(module => ({ ...module, from, isImplied: true })),
       published: { at: async name => findClass(classes, name) },
       place: placeAfter(log, { [stableChannel]: from }),
-      // For a rollback, the new host would also load the old code, and repeat its output.
+      // A release without a trial gets no rollback. To support one, the new host would also load the old code, whose output would then appear again.
       ...(staysOnTrial ? { stable: dayMs } : { stable: 0, back: 'none' }),
       nowMs: io.now()
     })

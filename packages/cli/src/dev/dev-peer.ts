@@ -3,7 +3,7 @@ import { InstarError, isFailurePhase, maybeParseJson, toClause } from '@instar/c
 import type { PeerStatus } from '@instar/node/control'
 import { LocalPeer } from '../local/local-peer.js'
 
-/** The place of a peer in the network of `instar dev`. Its ports stay the same across restarts. */
+/** The name, class, data directory and ports of a peer in `instar dev`. They stay the same across restarts. */
 export interface PeerPlace {
   readonly name: string
   readonly className: string
@@ -13,17 +13,17 @@ export interface PeerPlace {
 
 const lookEveryMs = 50
 const patienceMs = 120_000
-/** How long running calls have to end. A call that rests at a breakpoint would never end. */
+/** How long a stopping peer has to finish its running calls before it is killed. A call that is paused at a breakpoint would never finish. */
 const stopMs = 3000
 
-/** One peer of `instar dev`. Only its policy keeps it from upgrading at once. */
+/** One peer of `instar dev`. It would install each release at once, so this class controls its upgrades through the policy rule `highestVersion`. */
 export class DevPeer extends LocalPeer {
   readonly place: PeerPlace
-  /** The version that the peer ran when it was last asked. */
+  /** The version that the peer ran when its status was last fetched. */
   version = 1
   readonly #signal: AbortSignal
 
-  /** @param signal ends all waiting */
+  /** @param signal aborts all methods that wait for the peer */
   constructor(place: PeerPlace, ticket: (() => Promise<string>) | undefined, signal: AbortSignal) {
     super(place.name, place.data, ticket)
     this.place = place
@@ -47,7 +47,10 @@ export class DevPeer extends LocalPeer {
     })
   }
 
-  /** Updates and returns `version`. The author can also change it with the dashboard or with other commands. */
+  /**
+   * Fetches the running version, and stores it in `version`. The stored value can be stale, because the author can also upgrade the peer
+   * with the dashboard or other commands.
+   */
   async refresh(): Promise<number> {
     this.version = (await this.status()).running.version
     return this.version
@@ -55,13 +58,13 @@ export class DevPeer extends LocalPeer {
 
   /** Lets the peer install a version and no later one, and waits until it runs. @throws InstarError HostFailed, Timeout */
   async install(version: number): Promise<void> {
-    // A peer that does not know the version yet would install one that the version supersedes.
+    // Wait before raising the limit. A peer that has not received this version yet would install an older version that this one supersedes.
     await this.waitTo(`learn of version ${version}`, ({ newest }) => newest >= version)
     await this.allow(version)
     await this.#reach(version, 'run', ({ running, host }) => running.version === version && host.pid !== undefined)
   }
 
-  /** Waits until the peer has introduced a version that it may not install. */
+  /** Waits until the peer has introduced a version (serves its calls), while its policy still forbids installing that version. */
   introduce(version: number): Promise<void> {
     return this.#reach(version, 'introduce', status => progressOf(status, version)?.phase === 'waiting')
   }
@@ -73,7 +76,7 @@ export class DevPeer extends LocalPeer {
     await this.waitTo('roll back', ({ running }) => running.version === version)
   }
 
-  /** Takes back the failure of a version, so that the peer serves it again, and other peers do not pause. */
+  /** Clears the recorded failure of a version, so that the peer serves it again, and other peers do not pause their upgrades. */
   async retry(version: number): Promise<void> {
     const phase = progressOf(await this.status(), version)?.phase
     if (phase !== undefined && isFailurePhase(phase)) await this.control.resume(version)
@@ -83,7 +86,10 @@ export class DevPeer extends LocalPeer {
     await this.control.changePolicy({ set: { highestVersion } })
   }
 
-  /** Asks for the status until it meets a condition. The peer's events would come too late for an author. @throws InstarError Timeout */
+  /**
+   * Polls the peer's status until it meets a condition. The peer's event stream has too much latency for interactive use.
+   * @throws InstarError Timeout
+   */
   async waitTo(what: string, isDone: (status: PeerStatus) => boolean): Promise<void> {
     for (let waitedMs = 0; ; waitedMs += lookEveryMs) {
       const status = await this.status()
@@ -95,7 +101,10 @@ export class DevPeer extends LocalPeer {
     }
   }
 
-  /** Stops the peer, and kills it if it is slow or still starting. A second signal after the terminal's Ctrl-C would cut its stop short. */
+  /**
+   * Stops the peer through its control API, and kills it if it is slow or still starting. This sends no SIGINT, because a second signal
+   * after the terminal's Ctrl-C would cut the graceful stop short.
+   */
   async end(): Promise<void> {
     const timer = setTimeout(() => void this.kill(), stopMs)
     try {

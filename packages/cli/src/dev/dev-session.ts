@@ -14,7 +14,7 @@ import type { DevPeer } from './dev-peer.js'
 import type { PeerOutput } from './follow-log.js'
 import { Sources, type Code } from './sources.js'
 
-/** One run of `instar dev`. It handles saves and keys one after the other, and leaves nothing behind. */
+/** One run of `instar dev`. It handles file saves and key presses sequentially, and removes all its processes and files when it ends. */
 export class DevSession {
   readonly #options: DevOptions
   readonly #io: Io
@@ -22,11 +22,11 @@ export class DevSession {
   readonly #sources: Sources
   readonly #directory: string
   readonly #stopping = new AbortController()
-  /** Cancels the newest build, so that a module with an endless loop does not delay its correction. */
+  /** Cancels the newest build at the next save. Otherwise a module with an endless loop would block the build of its fix. */
   #build = new AbortController()
   readonly #inTurn = pLimit(1)
   #network: DevNetwork | undefined
-  /** Exists once the network has started. */
+  /** The dashboard's server. Undefined until the network has started. */
   #dashboard: Awaited<ReturnType<typeof serveDashboard>> | undefined
   #digits = ''
 
@@ -62,7 +62,7 @@ export class DevSession {
       io.onInterrupt(() => (signal.aborted ? exit() : this.#stopping.abort())),
       io.onKey?.(key => this.#onKey(key))
     ]
-    // The process can also end at once: after a second Ctrl-C, or when it loses its terminal or the reader of its output.
+    // The cleanup is synchronous, because the process can exit abruptly: after a second Ctrl-C, or when its terminal or output pipe closes.
     const abandon = (): void => {
       this.#stopping.abort()
       this.#sources.close()
@@ -132,7 +132,7 @@ export class DevSession {
     })
   }
 
-  /** Builds the modules. Returns undefined after an error, which it shows, or after a newer save. */
+  /** Builds the modules. If the build fails, prints the error and returns undefined. Also returns undefined if a newer save cancels the build. */
   async #maybeBuild(cancelled: AbortSignal): Promise<Code | undefined> {
     const signal = AbortSignal.any([cancelled, this.#stopping.signal])
     try {
@@ -222,7 +222,7 @@ function actionsOf(network: DevNetwork): Readonly<Record<string, PeerAction>> {
       peers: running.filter(each => each.version === upgrade).toReversed(),
       run: peer => network.rollBack(peer)
     },
-    // The dashboard reads the first peer, so the others go first.
+    // The dashboard is connected to the first peer, so the other peers are killed first.
     k: { type: 'killed', done: 'killed', peers: [...main.toReversed(), ...running], run: peer => peer.kill() },
     s: {
       type: 'started',
@@ -236,7 +236,7 @@ function actionsOf(network: DevNetwork): Readonly<Record<string, PeerAction>> {
 const nameColours: readonly Style[] = ['cyan', 'magenta', 'blue', 'green', 'yellow']
 const outputColours = { stdout: 'reset', stderr: 'yellow', warning: 'yellow', error: 'red' } as const
 
-/** All that `instar dev` prints. With `--json`, each report is one object with a `type`. */
+/** Prints all output of `instar dev`. With `--json`, each report is one object with a `type`. */
 class DevScreen {
   readonly #io: Io
 
@@ -244,7 +244,7 @@ class DevScreen {
     this.#io = io
   }
 
-  /** Prints the addresses and the keys. */
+  /** Prints the peers' addresses and the keyboard shortcuts. */
   overview(network: DevNetwork, dashboard: string): void {
     const io = this.#io
     const peers = network.peers.map(toRecord)
@@ -279,7 +279,7 @@ class DevScreen {
     const record = { type, version: base, upgrade, peers: peers.map(toRecord), pages }
     io.result(record, () => [
       `${io.style('green', '✓')} ${words}${io.style('dim', states)}`,
-      // Each release gives the upgrade a new number.
+      // Print the page URLs again, because they contain the upgrade's version number, which changes with each release.
       type === 'released' && upgrade !== undefined ? this.#pageLines(pages) : []
     ])
   }

@@ -19,12 +19,15 @@ interface LogLine {
 }
 
 const levels = { warning: 40, error: 50 }
-/** Node announces its debugger at each switch, and the peer warns of the rollbacks that `instar dev` asks for. */
+/**
+ * Log messages that `instar dev` hides: Node's debugger banner at each switch, and the peer's warning about a rollback that `instar dev`
+ * itself requested.
+ */
 const noise = /^(Debugger (listening|ending) on|For help, see: https:..nodejs)|an operator requested a rollback$/
-/** The host repeats its warnings about calls as JSON. */
+/** Matches the JSON that the host appends to its warnings about calls. It only repeats the message, so it is removed. */
 const repetition = / \{"class":.*"err":.*$/
 
-/** Reports the entries of a peer's log that concern an author, also across restarts, until the returned function is called. */
+/** Tails a peer's log, also across restarts, and reports the service's output, warnings and errors. The returned function stops it. */
 export function followLog(dataDirectory: string, onOutput: (output: PeerOutput) => void): () => void {
   const path = join(dataDirectory, 'log')
   const buffer = Buffer.alloc(64 * 1024)
@@ -40,7 +43,7 @@ export function followLog(dataDirectory: string, onOutput: (output: PeerOutput) 
   }
   const watcher = watch(dataDirectory, (event, name) => {
     drain()
-    // The peer renames a full log, and begins a new one.
+    // Reopen the log after a rotation: the peer renames a full log to `log.1`, and begins a new file.
     if (event !== 'rename' || name !== 'log.1') return
     closeSync(file)
     file = openSync(path, 'a+')

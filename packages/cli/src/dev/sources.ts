@@ -7,15 +7,15 @@ import { toBuiltClass } from '../authoring/build-class.js'
 
 /** The built modules of `instar dev`. */
 export interface Code {
-  /** The first module of each class. */
+  /** For each class, the first module that defines it. These modules form the base version. */
   readonly classes: readonly BuiltClass[]
-  /** All other modules. They are released together. */
+  /** All modules that are not in `classes`. They are released together as one upgrade. */
   readonly upgrade: readonly BuiltClass[]
 }
 
 interface Module {
   readonly entry: string
-  /** Where the built module is inspected. */
+  /** The path to which the built module is written, so that a separate process can inspect it. */
   readonly copy: string
   spare?: Inspection | undefined
   last?: BuiltClass
@@ -51,7 +51,7 @@ export class Sources {
     mkdirSync(init.directory)
   }
 
-  /** Starts the processes that the next build needs. Call it when nothing else is to do. */
+  /** Starts the inspection processes for the next build in advance, to make that build faster. Call it when the session is idle. */
   prepare(): void {
     for (const module of this.#modules) module.spare ??= prepareInspection(module.copy)
   }
@@ -75,7 +75,7 @@ export class Sources {
     const code = await buildBundle({ entry, forDebugger: this.#init.forDebugger, onSource })
     signal.throwIfAborted()
     const facts = last && code.bundle === module.lastCode ? Promise.resolve(last.facts) : inspect(module, code, signal)
-    // A browser always has a debugger.
+    // Assets are always built for debugging, because every browser has a debugger.
     const assets = { forDebugger: true, onSource, onFolder: (path: string) => this.#watchAssets(path) }
     const next = await toBuiltClass(code, entry, copy, facts, assets)
     const isSame = next.built.bundle === last?.built.bundle
@@ -91,7 +91,7 @@ export class Sources {
       const watched = this.#files.size + this.#watchers.size
       for (const path of missingImportsOf(thrown, module.entry)) this.#watch(firstMissing(path))
       if (this.#files.size + this.#watchers.size === watched) throw thrown
-      // The file may have appeared before it was watched.
+      // Build again, because the missing file may have been created before its watcher started.
       return this.#buildOne(module, signal)
     }
   }
@@ -122,15 +122,15 @@ export class Sources {
   }
 
   #changed(folder: string, name: string): void {
-    // A folder reports its own name when it is removed, as in a change of branches. The next build watches the new folder.
+    // A watcher reports the folder's own name when the folder is removed, as in a `git checkout`. The next build watches the recreated folder.
     const isRemoved = join(dirname(folder), name) === folder
     if (isRemoved) {
       this.#watchers.get(folder)?.close()
       this.#watchers.delete(folder)
     }
-    // A failed build may have missed an imported file that appears only now.
+    // After a failed build, any source file triggers a rebuild, because it may be the import that was missing.
     const mayMend = this.#isBroken && /\.([cm]?[jt]sx?|json)$/.test(name)
-    // Editors keep hidden files beside an open one.
+    // Hidden files normally trigger no build, because editors create them as swap files beside an open file.
     const isAsset = this.#assetFolders.has(folder) && (this.#isBroken || !name.startsWith('.'))
     if (!isRemoved && !mayMend && !isAsset && !this.#files.has(join(folder, name))) return
     clearTimeout(this.#timer)

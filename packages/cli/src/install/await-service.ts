@@ -1,4 +1,4 @@
-// Follows an installed peer until its service answers, and asks the operator for what it lacks.
+// Polls a newly installed peer until its service responds, and prompts the operator for missing configuration values and permissions.
 
 import { setTimeout as delay } from 'node:timers/promises'
 import {
@@ -24,16 +24,15 @@ import type { PeerOptions } from '../options/global.js'
 import { readAnyTrust } from '../trust/read-trust.js'
 
 const pollMs = 500
-/** A peer that starts has some problems for a moment. */
+/** A problem is printed only after it has lasted this long, because a starting peer reports some problems briefly. */
 const problemDelayMs = 3000
-/** One request may take this long. A change of values waits for the service's restart. */
+/** The timeout of one request to the peer. It is long, because a configuration change waits for the service to restart. */
 const requestMs = 60_000
 
 /**
- * Waits until the service answers, and prints the result. The time limit begins anew after each answer of the operator, and while a
- * download advances.
- *
- * @param allowPrograms restarts the peer with that permission
+ * Waits until the service responds, and prints the result. The timeout restarts after each prompt that the operator answers, and while a
+ * download makes progress.
+ * @param allowPrograms restarts the peer with the permission to run programs
  * @throws InstarError Timeout, or BadInput if it must ask and has no terminal; Refused, CheckFailed
  */
 export async function awaitService(options: PeerOptions, io: Io, allowPrograms: () => Promise<void>): Promise<void> {
@@ -56,7 +55,7 @@ export async function awaitService(options: PeerOptions, io: Io, allowPrograms: 
     const step = JSON.stringify([seen.joined, seen.versions.map(each => each.progress?.done)])
     if (step !== lastStep) [sinceMs, lastStep] = [io.now(), step]
     const { isProgram, names, refused } = seen.joined ? await ask(client => needsOf(client, seen, io)) : nothing
-    // Only a peer that may run programs reports their limits.
+    // Missing `programLimits` mean that the peer may not run programs yet, because only a peer with that permission reports them.
     if (isProgram && seen.programLimits === undefined) await askForConsent(seen, io).then(allowPrograms)
     else if (names.length + refused.length > 0)
       await askForValues(names, refused, io, set => ask(client => client.changeConfig({ set })))
@@ -82,13 +81,13 @@ function isServing(status: PeerStatus): boolean {
 
 const nothing = { isProgram: false, names: [], refused: [] }
 
-/** Says whether the running version is a program, and which values it lacks or refuses. */
+/** Returns whether the running version is a program, and the names of the configuration values that are missing or invalid. */
 async function needsOf(client: ControlClient, status: PeerStatus, io: Io) {
   const { log } = await readAnyTrust(client, io.now())
   const { program, needs } = classesAt(log, status.running.version).get(status.class) ?? {}
   const { names: stored, pending = '' } = await client.config()
   const required = new Set([...(needs?.config ?? []), ...requiredConfigOf(program)])
-  // A peer whose class is not running stores any value. The next start of the class then names those that it refuses.
+  // While its class is not running, a peer stores values without validating them. The next start of the class reports the invalid ones in `pending`.
   const refused = stored.filter(name => ` ${pending}`.includes(` ${name} is not valid`))
   return { isProgram: program !== undefined, names: [...required].filter(name => !stored.includes(name)), refused }
 }
@@ -123,12 +122,12 @@ async function askForValues(
   }
   await store(values).catch((thrown: unknown) => {
     if (errorCodeOf(thrown) !== 'BadInput') throw thrown
-    // The values are still missing, so the caller asks again.
+    // The peer has rejected the values, so they are still missing, and the polling loop prompts for them again.
     io.err(messageOf(thrown))
   })
 }
 
-/** Returns a message with the commands that give an installed peer these values and grants. */
+/** Returns a message that lists missing configuration values and grants, with the commands that give them to an installed peer. */
 export function describeNeeds(names: readonly string[]): string {
   const values = names.filter(name => toGrant(name) === undefined)
   const commands = toGrantCommands(names.flatMap(name => toGrant(name) ?? [])).map(each => `\`sudo ${each}\``)
@@ -140,7 +139,7 @@ export function describeNeeds(names: readonly string[]): string {
   return `The peer is installed, but its service needs ${needs.filter(Boolean).join('. It also needs ')}.`
 }
 
-/** Prints each problem once, if it lasts. */
+/** Returns a function that prints each problem once, as soon as the problem has lasted for `problemDelayMs`. */
 function createProblemPrinter(io: Io): (problems: readonly string[]) => void {
   const dueMs = new Map<string, number>()
   return problems => {

@@ -1,6 +1,6 @@
-// Gives a peer to systemd. Each step looks at what exists, so the command can be repeated after any failure.
+// Installs a peer as a systemd unit. Each step is idempotent, so the command can be repeated after any failure.
 //
-// The peer itself stores its options and uses its ticket, as at every start. So the options wait in `startFile` until it has started, and
+// The peer itself stores its options and uses its ticket, as at every start. So the installer passes the options through `startFile`, and
 // the service never runs outside its unit.
 
 import { existsSync, lstatSync, readdirSync, statSync } from 'node:fs'
@@ -35,15 +35,18 @@ import { addIds, assertShifted, createUser, idMapsOf, standardUser, systemFolder
 
 interface InstallInit {
   readonly peer: StartOptions
-  /** The options for online keys. Default: those of the present unit. */
+  /** The command-line arguments for online keys. Default: the arguments in the existing unit. */
   readonly keyWords?: readonly string[] | undefined
   readonly options: InstallOptions & AdoptOptions
-  /** Set if the command has just created the network, or would. The directory has then adopted its folders already. */
+  /**
+   * Set if the command has just created the network, or would have without `--dry-run`. Creating the network already adopts the folders of
+   * `--adopt`.
+   */
   readonly isFirstPeer?: boolean
 }
 
 interface Step {
-  /** What the step does, as an order. */
+  /** The description of the step for the operator, such as "create the user instar". */
   readonly text: string
   readonly run: () => Promise<unknown>
 }
@@ -51,7 +54,7 @@ interface Step {
 const link = '/usr/local/bin/instar'
 const stopMsMax = 10 * 60_000
 
-/** Checks that this machine can take a peer in this directory. @throws InstarError BadInput, AccessDenied */
+/** Checks that a peer can be installed on this machine with this data directory. @throws InstarError BadInput, AccessDenied */
 export function assertInstallable(directory: string, { dryRun }: InstallOptions): void {
   if (dryRun !== true) assertMayInstall()
   const { root, config, genesis, identityKey, state, restoring } = dataPaths(directory)
@@ -63,13 +66,13 @@ export function assertInstallable(directory: string, { dryRun }: InstallOptions)
       'BadInput',
       `The peer in ${installed.data} is installed, and a machine has only one such peer: run instar peer uninstall first.`
     )
-  // The directory gets another owner, which would damage a folder such as /srv.
+  // Refuse a directory with unrelated files. The installer changes the directory's owner, which would damage a shared folder such as /srv.
   const hasFiles = existsSync(root) && readdirSync(root).some(name => name !== 'lost+found')
   if (hasFiles && ![config, genesis, identityKey, state, restoring].some(existsSync))
     throw new InstarError('BadInput', `${root} has other files than those of a peer: name a new folder with --data.`)
 }
 
-/** Installs a peer, or restarts the installed one with new options. Resolves when its service answers. */
+/** Installs a peer, or restarts the installed one with new options. Resolves when its service responds. */
 export async function installPeer(init: InstallInit, io: Io): Promise<void> {
   const { options } = init
   const data = dataPaths(init.peer.dataDirectory).root
@@ -101,7 +104,7 @@ export async function installPeer(init: InstallInit, io: Io): Promise<void> {
     await runTool('systemctl', 'stop', unitName)
     await start({ dataDirectory: data, allowPrograms: true })
   })
-  // A peer that joins knows its release only now.
+  // Check the values again: a joining peer has only now received its release, which decides which values are skipped.
   if (imported?.skipped.length === 0)
     for (const line of describeSkipped((await selectValues())?.skipped ?? [])) io.line(line)
 }
@@ -115,7 +118,7 @@ export async function prepareDirectory(directory: string, options: InstallOption
   await runTool('chown', '-R', `${standardUser}:`, directory)
 }
 
-/** Checks all input, and changes nothing. */
+/** Validates all input, and returns the steps of the installation without running them. */
 async function plan(
   { peer, keyWords, options, isFirstPeer }: InstallInit,
   data: string,
@@ -125,7 +128,7 @@ async function plan(
   const node = await import('@instar/node')
   const asOwner = <T>(work: () => Promise<T>): Promise<T> => asOwnerOf(data, work)
   await asOwner(async () => {
-    // A delivered release may have written settings that only it knows.
+    // Skip the validation if the peer runs a release of Instar from an update. That release may have written settings that this one does not know.
     if (isFirstPeer !== true && !(await node.needsLauncher(peer))) await node.assertPeerOptions(peer)
     if (change !== undefined) await node.configBeforeStart(data, { ...change, dryRun: true })
   })
@@ -197,31 +200,34 @@ async function assertMayGive(adopted: readonly string[], user: string): Promise<
       'BadInput',
       `--install would give all of ${shared} to the user ${user}: name only the service's own folder with --adopt.`
     )
-  // A peer that joins does not know its service yet. An owner without an account is a sign of Docker's files.
+  // A joining peer does not know yet whether its service runs in containers. So a folder whose owner has no account is assumed to come from Docker.
   for (const folder of adopted.filter(existsSync))
     if ((await findUser(statSync(folder).uid)) === undefined) assertShifted(adopted.filter(existsSync), true)
 }
 
-/** The owners in the files of containers must stay. */
+/**
+ * Makes the peer's user the owner of the folders. In folders with files of containers, only root's files change owner, because the
+ * containers depend on the other owners.
+ */
 async function giveFolders(folders: readonly string[], data: string, user: string): Promise<void> {
   for (const folder of folders) {
     const hasOwners = folder === data ? existsSync(dataPaths(data).images) : isShifted(folder)
-    // Under root, the containers of a peer have had the machine's own ids.
+    // If the peer has run as root, its containers used the machine's own user ids. Shift these ids into the new user's subordinate range.
     const ids = hasOwners && existsSync(dataPaths(folder).journal) && folder === data && (await idMapsOf(user))
     if (ids) await shiftOwners([folder], 'in', ids)
     await runTool('chown', '-R', ...(hasOwners ? ['--from=0'] : []), `${user}:`, folder)
-    // Root has created this folder if it has adopted data on another disk.
+    // The snapshots folder belongs to root if root has adopted data on another disk, so it needs the new owner too.
     const snapshots = folder + snapshotsName
     if (existsSync(snapshots)) await runTool('chown', '-R', '--from=0', `${user}:`, snapshots)
   }
 }
 
 async function createDirectory(data: string): Promise<void> {
-  // This tool ignores root's umask, with which the user could not enter new folders above the directory.
+  // `install` ignores root's umask. A strict umask would keep the peer's user from entering newly created parent folders.
   await runTool('install', '--directory', '--mode=700', data)
 }
 
-/** Also stops a peer that runs in a terminal, because the unit could not use its directory. */
+/** Stops the unit, and also a peer that runs in a terminal, because the unit cannot start while that peer uses the data directory. */
 async function stopPeer(data: string, io: Io): Promise<void> {
   if (existsSync(unitFile)) await runTool('systemctl', 'stop', unitName)
   await withPeer({ data, timeout: stopMsMax }, io, client => client.stop()).catch(unlessCode('PeerNotRunning'))
@@ -229,7 +235,7 @@ async function stopPeer(data: string, io: Io): Promise<void> {
 
 async function writeUnit(lines: readonly string[]): Promise<void> {
   await writeAtomically(unitFile, `${lines.join(EOL)}${EOL}`)
-  // Each user's commands look the peer up in this file.
+  // The unit file must be readable for all users, because their `instar` commands find the installed peer through it.
   await runTool('chmod', '644', unitFile)
   await runTool('systemctl', 'daemon-reload')
   await runTool('systemctl', 'enable', unitName)
@@ -243,7 +249,7 @@ async function startUnit(peer: StartOptions, again: string): Promise<void> {
   try {
     await writeFile(startFile, JSON.stringify(peer), { mode: 0o600, flag: 'wx' })
     await chown(startFile, uid, gid)
-    // systemd refuses a unit that has started often. The command fails if systemd has not loaded the unit yet.
+    // Reset systemd's limit on repeated starts. `reset-failed` fails if systemd has not loaded the unit yet, which is harmless.
     await runTool('systemctl', 'reset-failed', unitName).catch(() => undefined)
     await runTool('systemctl', 'start', unitName)
   } catch (cause) {

@@ -10,10 +10,13 @@ import { InstarError, messageOf } from '@instar/core'
 import { needsSudo } from '../control/connect.js'
 import { CheckFailed } from '../exit-code.js'
 
-/** The place of an unpacked archive on a server. */
+/** The folder into which `--install` copies an unpacked archive of Instar. */
 export const serverFolder = '/opt/instar'
 
-/** @throws InstarError BadInput without systemd, AccessDenied for another user than root */
+/**
+ * Checks that systemd runs, and that this process is root.
+ * @throws InstarError BadInput without systemd, AccessDenied for another user than root
+ */
 export function assertMayInstall(): void {
   if (!existsSync('/run/systemd/system'))
     throw new InstarError(
@@ -25,7 +28,7 @@ export function assertMayInstall(): void {
 
 /** Runs a tool of the system, and returns its output. @throws CheckFailed with the tool's own message */
 export async function runTool(tool: string, ...words: readonly string[]): Promise<string> {
-  // `su` keeps the caller's PATH, which lacks the tools of root.
+  // Add the system folders, because `su` keeps the caller's PATH, which lacks administration tools such as `useradd`.
   const env = { ...process.env, PATH: `/usr/sbin:/usr/bin:/sbin:/bin:${process.env['PATH'] ?? ''}` }
   try {
     return (await promisify(execFile)(tool, words, { env, cwd: '/' })).stdout.trim()
@@ -37,23 +40,22 @@ export async function runTool(tool: string, ...words: readonly string[]): Promis
 
 /** Looks a user up by name or id, and returns the name. */
 export async function findUser(key: string | number): Promise<string | undefined> {
-  // The tool fails for an unknown user.
+  // `getent` fails for an unknown user.
   const [name] = (await runTool('getent', 'passwd', String(key)).catch(() => '')).split(':')
   return name === '' ? undefined : name
 }
 
 /** Where the files of Instar are, and how the unit runs them. */
 export interface Installation {
-  /** The words that run `instar`. */
+  /** The command line that runs `instar`, as an array of arguments. */
   readonly command: readonly string[]
   /** An unpacked archive that must be copied to {@link serverFolder}. */
   readonly copyFrom?: string
 }
 
 /**
- * Finds the files of this command. A clone or a package of npm runs where it is. An archive is often unpacked in a home, which the peer's
- * user cannot enter.
- *
+ * Locates the running installation of Instar. A git clone or an npm package runs from its current location. An unpacked archive is copied,
+ * because it often lies in a home folder that the peer's user cannot enter.
  * @throws InstarError BadInput if the copy would replace something else
  */
 export function findInstallation(): Installation {
@@ -74,7 +76,10 @@ function isArchive(folder: string): boolean {
   return has('bin/instar') && has('packages/cli/bin/instar.js') && !has('package.json')
 }
 
-/** Copies an unpacked archive beside {@link serverFolder}. The returned function puts the copy in its place. */
+/**
+ * Copies an unpacked archive of Instar to a temporary folder beside {@link serverFolder}. The returned function renames the copy to
+ * {@link serverFolder}.
+ */
 export async function prepareCopy(from: string): Promise<() => Promise<void>> {
   const [next, old] = [`${serverFolder}.new`, `${serverFolder}.old-copy`]
   for (const each of [next, old]) await rm(each, { recursive: true, force: true })

@@ -1,11 +1,14 @@
-// What a running peer says to systemd: that it answers, and what its log contains.
+// Reports a running peer's readiness to systemd, and copies parts of its log to systemd's journal.
 
 import { execFile } from 'node:child_process'
 import { promisify } from 'node:util'
 import { messageOf } from '@instar/core'
 import type { Io } from '../io.js'
 
-/** Ends `systemctl start`. Node cannot write to systemd's kind of socket, so systemd's own tool does that. Without systemd, does nothing. */
+/**
+ * Notifies systemd that the peer is ready, so that `systemctl start` returns. It runs `systemd-notify`, because Node cannot write to a Unix
+ * datagram socket. Without systemd, does nothing.
+ */
 export async function maybeReportReady(io: Io): Promise<void> {
   if (io.env['NOTIFY_SOCKET'] === undefined) return
   await promisify(execFile)('systemd-notify', ['--ready'], { env: io.env }).catch((thrown: unknown) => {
@@ -17,7 +20,7 @@ interface LogLine {
   readonly level: number
   readonly msg?: string
   readonly err?: { readonly message?: string }
-  /** Only the output of the service has a stream. */
+  /** Set only if the line is output of the service: `stdout` or `stderr`. */
   readonly stream?: string
   readonly source?: string
   readonly version?: number
@@ -28,7 +31,7 @@ const warningLevel = 40
 /** Prints a line of the log if it is a warning or output of the service. */
 export function copyToJournal(line: string, io: Pick<Io, 'out' | 'err'>): void {
   const { level, msg = '', err, stream, source = 'host', version } = JSON.parse(line) as LogLine
-  // The journal reads a priority from the beginning of a line. With the label, the service cannot choose one.
+  // systemd's journal reads a priority from the beginning of a line. The prefix keeps the service from setting that priority through its output.
   if (stream !== undefined) io.out(`${source}${version === undefined ? '' : ` v${version}`}: ${msg}`)
   else if (level >= warningLevel) io.err(err?.message === undefined ? msg : `${msg}: ${err.message}`)
 }

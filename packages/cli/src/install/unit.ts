@@ -6,24 +6,25 @@ import { isFolder } from '../files.js'
 import { unitHead } from '../options/installed-peer.js'
 
 interface UnitInit {
-  /** The words that run `instar`. */
+  /** The command line that runs `instar`, as an array of arguments. */
   readonly instar: readonly string[]
   readonly user: string
   readonly data: string
-  /** The options of `instar peer start` that the peer does not remember. */
+  /** The arguments of `instar peer start` that the peer does not persist, so the unit must pass them at each start. */
   readonly words: readonly string[]
   /** The data directory, and the folders that the operator has named. */
   readonly writable: readonly string[]
   /** The paths that the operator has granted to the service. */
   readonly granted: Readonly<Record<'read' | 'write' | 'devices', readonly string[]>>
-  /** The ids of the user's containers. */
+  /** The user id map and the group id map for the containers of the peer's user. */
   readonly ids?: readonly [IdMap, IdMap] | undefined
 }
 
 /**
- * These restrictions leave the sandbox working. Bubblewrap could not mount /proc with ProtectKernelTunables, ProtectKernelLogs,
- * ProtectHostname or ProcSubset. RestrictSUIDSGID and UMask would change the modes of the service's files. Any RestrictNamespaces forbids
- * the form of `setns` with which crun starts a health check or `instar exec` in a container.
+ * The hardening directives of systemd that are compatible with the sandbox. Others are left out on purpose. Bubblewrap could not mount
+ * /proc with ProtectKernelTunables, ProtectKernelLogs, ProtectHostname or ProcSubset. RestrictSUIDSGID and UMask would change the modes of
+ * the service's files. Any RestrictNamespaces forbids the form of `setns` with which crun starts a health check or `instar exec` in a
+ * container.
  */
 const restrictions = [
   'NoNewPrivileges=yes',
@@ -90,7 +91,7 @@ export function unitLines({ instar, user, data, words, writable, granted, ids }:
     uses(/^(\/var)?\/tmp\//) ? 'ReadWritePaths=/tmp' : 'PrivateTmp=yes',
     `ProtectHome=${uses(/(^|=)\/(home|root|run\/user)\b/) ? 'read-only' : 'yes'}`,
     `ReadWritePaths=${writable.map(quoted).join(' ')}`,
-    // With the dash, a granted path may be missing.
+    // The leading dash makes systemd ignore a granted path that does not exist.
     ...write.map(path => `ReadWritePaths=${quoted(`-${path}`)}`),
     '',
     '[Install]',
@@ -98,7 +99,10 @@ export function unitLines({ instar, user, data, words, writable, granted, ids }:
   ]
 }
 
-/** Root runs only tools of the system here, and nothing that the peer's user can change. Each step has mounts of its own, so this one uses those of process 1. */
+/**
+ * Returns the `ExecStartPre` lines that create the user namespace for containers. They run as root, so they use only system tools, which
+ * the peer's user cannot change. Each command of a unit has its own mount namespace, so the script mounts in that of process 1.
+ */
 function namespaceLines([users, groups]: readonly [IdMap, IdMap]): string[] {
   const create = `setpriv --reuid=${users.own} --regid=${groups.own} --clear-groups unshare --user sleep 30 & p=$!`
   const wait = 'while [ /proc/$p/ns/user -ef /proc/self/ns/user ]; do sleep 0.01; done'
@@ -112,7 +116,7 @@ function namespaceLines([users, groups]: readonly [IdMap, IdMap]): string[] {
   ]
 }
 
-/** Writes one word for systemd, which splits at spaces and expands `%`. */
+/** Quotes one argument for a unit file, because systemd splits at spaces and expands `%`. */
 function quoted(word: string): string {
   return /^[\w/.:=@+-]+$/.test(word) ? word : JSON.stringify(word).replaceAll('%', '%%')
 }

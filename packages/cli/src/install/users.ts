@@ -1,4 +1,4 @@
-// The user of an installed peer, and the ids of its containers.
+// Manages the system user of an installed peer, and the subordinate user and group ids for its containers.
 
 import { readdirSync, statSync } from 'node:fs'
 import { InstarError } from '@instar/core'
@@ -9,7 +9,7 @@ import { findUser, runTool } from './machine.js'
 
 /** The user that `--install` creates. */
 export const standardUser = 'instar'
-/** These folders must keep their owners. */
+/** Matches system folders such as /etc and /var/lib, whose owner the installer must never change. */
 export const systemFolders =
   /^\/(|boot|dev|etc|home|opt|proc|root|run|srv|sys|tmp|usr(\/[^/]+)?|var(\/(cache|lib|lib\/docker|log|spool))?)$/
 
@@ -19,7 +19,7 @@ export function createUser(name: string, home: string): Promise<string> {
   return runTool('useradd', ...options, '--home-dir', home, name)
 }
 
-/** Returns the ids of a user's containers. Undefined if the user or the subordinate ids do not exist. */
+/** Returns the user id map and the group id map for a user's containers. Undefined if the user or the subordinate ids do not exist. */
 export async function idMapsOf(username: string): Promise<ReturnType<typeof findIdMaps>> {
   if ((await findUser(username)) === undefined) return undefined
   const [name = '', , uid, gid] = (await runTool('getent', 'passwd', username)).split(':')
@@ -28,12 +28,15 @@ export async function idMapsOf(username: string): Promise<ReturnType<typeof find
 
 /** Gives unused subordinate ids to a user. It needs root. */
 export async function addIds(username: string): Promise<void> {
-  // The tool refuses to create these files.
+  // Create both files first, because `usermod` refuses to create them.
   await runTool('sh', '-c', 'umask 022; touch /etc/subuid /etc/subgid')
   await runTool('env', ...addIdsCommand(username))
 }
 
-/** Refuses folders that still have the owners of Docker's containers. @throws InstarError BadInput with the command that shifts them */
+/**
+ * Throws if a folder's files still have the owner ids of Docker's containers, which differ from those of the peer's containers.
+ * @throws InstarError BadInput with the command that converts the ids
+ */
 export function assertShifted(folders: readonly string[], installs: boolean): void {
   const { username, uid } = currentUser()
   const isForeign = (path: string): boolean =>

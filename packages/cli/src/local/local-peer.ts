@@ -21,9 +21,9 @@ export interface StartOptions {
   readonly className?: string
   /** Further command-line arguments. The first start runs `instar join`, which does not accept `--online-keys`. */
   readonly words?: readonly string[]
-  /** A command that runs the peer in a network namespace, such as `nsenter`. The peer then does not listen on loopback alone. */
+  /** A command prefix that runs the peer in a network namespace, such as `nsenter`. With it, the peer is not restricted to the loopback address. */
   readonly enter?: readonly string[]
-  /** Runs the peer in its own process group, out of reach of Ctrl-C in the terminal. The caller must stop the peer. */
+  /** Runs the peer in its own process group, so that Ctrl-C in the terminal does not reach it. The caller must stop the peer. */
   readonly ownGroup?: boolean
   readonly onLine?: (line: string) => void
 }

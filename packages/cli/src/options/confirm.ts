@@ -3,15 +3,15 @@ import { Refused } from '../exit-code.js'
 import type { Io } from '../io.js'
 import type { WriteOptions } from './global.js'
 
-/** The options of a command that asks before it changes something. */
+/** The options of a command that asks for confirmation before it changes something. */
 export interface ConfirmOptions extends WriteOptions {
   readonly yes?: true
 }
 
 /**
- * Asks a question, unless `--yes` or `--dry-run` answers it. Returns whether the command may make its change, so false in a dry run.
- *
- * @throws Refused with the text `refusal` if the user declines, InstarError BadInput without a terminal
+ * Asks the user a yes/no question, unless `--yes` or `--dry-run` is given. Returns true if the command may make its change, and false in a
+ * dry run.
+ * @throws Refused with the text `declinedMessage` if the user declines, InstarError BadInput without a terminal
  */
 export async function confirm(
   question: string,
@@ -65,7 +65,7 @@ export interface IrreversibleOptions {
   readonly irreversible?: true
 }
 
-/** Asks before a command signs. See {@link confirm}. */
+/** Asks the user for confirmation before a command signs a document. See {@link confirm}. */
 export function askToSign(options: ConfirmOptions, io: Io): Promise<boolean> {
   return confirm('Sign this?', options, io, 'Nothing was signed.')
 }

@@ -1,4 +1,5 @@
-// Finds the peer that `--install` has given to systemd. Its unit is the only record of it, so a machine has at most one such peer.
+// Finds the peer that `--install` has installed as a systemd unit. The unit file is the only record of that peer, so a machine has at most
+// one installed peer.
 
 import { readFileSync, statSync } from 'node:fs'
 import { maybeParseJson } from '@instar/core'
@@ -10,27 +11,33 @@ export const unitFile = `/etc/systemd/system/${unitName}`
 /** The first line of each unit that `--install` writes. */
 export const unitHead = '# Instar replaces this file. Make your changes with `systemctl edit instar`.'
 
-/** `--install` leaves the options of one start in this file, which is in memory. They can contain an invitation. */
+/**
+ * The file through which `--install` passes options to one start of the unit. It is on a memory file system, because the options can
+ * contain an invitation.
+ */
 export const startFile = '/run/instar-start.json'
 
-/** The options of a start that fit into JSON. */
+/** The peer's start options that can be serialized as JSON, so that `--install` can pass them to the unit. */
 export type StartOptions = Omit<PeerOptions, 'onlineKeys'>
 
-/** What a unit says about its peer. */
+/** The facts about the installed peer that its systemd unit file contains. */
 interface InstalledPeer {
   readonly data: string
-  /** The options of `instar peer start` that the peer does not remember. */
+  /** The arguments of `instar peer start` that the peer does not persist, so the unit passes them at each start. */
   readonly words: readonly string[]
-  /** False for a unit that the operator has written, or has printed with Instar 0.2.0. */
+  /** Whether `--install` wrote the unit. False for a unit that the operator has written, or has printed with Instar 0.2.0. */
   readonly isOurs: boolean
 }
 
-/** Returns the peer of this machine's unit, if there is one. */
+/** Returns the peer that this machine's systemd unit runs, or undefined if no peer is installed. */
 export function findInstalledPeer(): InstalledPeer | undefined {
   return peerOfUnit(textOf(unitFile))
 }
 
-/** Returns the peer that a unit starts. Undefined if its command line has another form than Instar gives it. */
+/**
+ * Extracts a peer's data directory and arguments from the text of a systemd unit. Undefined if `ExecStart` does not have the form that
+ * Instar writes.
+ */
 export function peerOfUnit(text: string): InstalledPeer | undefined {
   const [, line = ''] = /^ExecStart=.*? peer start (.*)$/m.exec(text) ?? []
   const words = (line.match(/"(?:\\.|[^"\\])*"|\S+/g) ?? []).map(word =>
@@ -40,13 +47,13 @@ export function peerOfUnit(text: string): InstalledPeer | undefined {
   return flag === '--data' && data !== undefined ? { data, words, isOurs: text.startsWith(unitHead) } : undefined
 }
 
-/** Whether `--install` has given the peer in this directory to systemd. */
+/** Whether the peer in this directory was installed as a systemd unit by `--install`. */
 export function isInstalled(directory: string): boolean {
   const installed = findInstalledPeer()
   return installed?.isOurs === true && installed.data === dataPaths(directory).root
 }
 
-/** Whether this process belongs to the unit. */
+/** Whether this process runs inside the peer's systemd unit. */
 export function isInUnit(): boolean {
   return textOf('/proc/self/cgroup').split(/[/\n]/).includes(unitName)
 }
@@ -61,24 +68,25 @@ function textOf(path: string): string {
   try {
     return readFileSync(path, 'utf8')
   } catch {
-    // Most machines lack these files. A user who may not read them cannot use the installed peer either.
+    // Treat any error as an empty file. Most machines lack these files, and a user who may not read them cannot use the installed peer anyway.
     return ''
   }
 }
 
-/** Runs work on the files of a peer. For the installed peer, root does that with the rights of the peer's user. */
+/** Runs `work`, which accesses a peer's files. If the peer is installed and this process is root, `work` runs with the rights of the peer's user. */
 export function asPeerUser<T>(directory: string, work: () => Promise<T>): Promise<T> {
   return isInstalled(directory) ? asOwnerOf(directory, work) : work()
 }
 
 /**
- * Gives up the rights of root until `work` ends. The owner could not open files that root creates, and could lead root astray with links.
- * The whole process changes its user, so nothing else may run meanwhile. `work` must start no shell, which would become root again.
+ * If this process is root, runs `work` as the owner of the directory. Otherwise the owner could not open the files that root creates, and
+ * could redirect root's file access with symbolic links. The whole process changes its user, so nothing else may run meanwhile. `work` must
+ * start no shell, which would become root again.
  */
 export async function asOwnerOf<T>(directory: string, work: () => Promise<T>): Promise<T> {
   const owner = process.geteuid?.() === 0 ? statSync(directory, { throwIfNoEntry: false }) : undefined
   if (owner === undefined || owner.uid === 0) return work()
-  // The owner may be unable to read this installation, such as an archive in root's home.
+  // Load the native modules while still root. The directory's owner may be unable to read this installation, such as an archive in root's home.
   const { loadNativeCode } = await import('@instar/node/backup')
   loadNativeCode()
   const [gid = 0, groups = []] = [process.getegid?.(), process.getgroups?.()]

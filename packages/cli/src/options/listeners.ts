@@ -48,7 +48,11 @@ export function addListenerOptions(command: Command): Command {
     )
 }
 
-/** Returns the settings of both listeners. An undefined one keeps its stored settings. @throws InstarError BadInput */
+/**
+ * Converts the command-line options into the settings of the HTTP and TCP listeners. Undefined means that a listener keeps its stored
+ * settings.
+ * @throws InstarError BadInput
+ */
 export function listenersOf(options: ListenerOptions): { http: PeerOptions['http']; tcp: PeerOptions['tcp'] } {
   return {
     http: listenerOf('http', options.http, options.httpPublic),

@@ -9,7 +9,7 @@ import { parseDuration, collect } from './values.js'
 
 type Endpoints = NonNullable<Program['endpoints']>
 
-/** The settings whose options have the same name. */
+/** The program settings whose command-line option has the same name as the setting. */
 type SameName = 'ready' | 'settled' | 'overlap' | 'config' | 'afterRestore' | 'migrations' | 'onUpgrade'
 
 export interface ProgramOptions extends Pick<ProgramSettings, SameName> {
@@ -20,7 +20,7 @@ export interface ProgramOptions extends Pick<ProgramSettings, SameName> {
   readonly volume?: Program['volumes']
 }
 
-/** Adds the options for a program that is given as a folder. @param readyDefault the default of `--ready`, in words */
+/** Adds the options for a program that is given as a folder. @param readyDefault the help text for the default of `--ready` */
 export function addProgramOptions(command: Command, readyDefault: string): Command {
   return addMigrationOptions(command)
     .option(
@@ -96,7 +96,7 @@ function addMigrationOptions(command: Command): Command {
     .addOption(new Option('--migrate [command]').preset('').argParser(refuse).hideHelp())
 }
 
-/** Returns the settings that the command line gives. @param run the words after `--` */
+/** Converts command-line options into the settings of a program. @param run the arguments after `--` */
 export function programSettingsOf(options: ProgramOptions, run: readonly string[]): ProgramSettings {
   const { ready, settled, overlap, endpoint, config, afterRestore, startTimeout, stopTimeout, volume } = options
   return defined({
@@ -144,7 +144,7 @@ function parseReady(text: string): Program['ready'] {
   return parseCommand(text)
 }
 
-/** Splits a command into words, and expands nothing. @throws InvalidArgumentError */
+/** Splits a command line into arguments like a shell, but expands no variables or globs. @throws InvalidArgumentError */
 export function parseCommand(text: string): string[] {
   let words: string[]
   try {
@@ -152,7 +152,8 @@ export function parseCommand(text: string): string[] {
   } catch {
     throw new InvalidArgumentError('The command has an unclosed quote, or ends with a backslash.')
   }
-  // Like a shell, shlex turns \d into d, and $'x' into x. The author may have meant these characters for the program.
+  // Like a shell, shlex turns \d into d, and $'x' into x. Refuse such a command, because the author may have meant the program to receive
+  // the backslash or the $.
   const marksIn = (part: string): string => part.replace(/[^\\$]/g, '')
   if (marksIn(words.join('')) === marksIn(text)) return words
   throw new InvalidArgumentError('The command would lose a backslash or a $: put that word between single quotes.')
@@ -188,13 +189,13 @@ function collectAdopted(text: string, earlier: Adopted = { volumes: {} }): Adopt
   throw new InvalidArgumentError('A peer has one data folder: give further folders as <volume>=<dir>.')
 }
 
-/** Lists the folders of `--adopt` that the peer will use where they are. */
+/** Lists the folders of `--adopt` that the peer will use at their current location, without copying them. */
 export function adoptedInPlace({ adopt, copy }: AdoptOptions, io: Io): string[] {
   const folders = [copy === true ? [] : (adopt?.data ?? []), Object.values(adopt?.volumes ?? {})].flat()
   return folders.map(each => dataPaths(resolve(io.cwd, each)).root)
 }
 
-/** Gives the folders that `--adopt` names to the peer. @throws InstarError BadInput */
+/** Makes the peer take over the existing folders that `--adopt` names. Does nothing without that option. @throws InstarError BadInput */
 export async function maybeAdopt(
   { adopt, copy, atVersion }: AdoptOptions,
   dataDirectory: string,

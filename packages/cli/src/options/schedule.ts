@@ -166,7 +166,7 @@ function daysOf(text: string): MaintenanceWindow['days'] {
   return [...weekdays, ...weekdays].slice(first, first + length)
 }
 
-/** The reverse of {@link parseWindow}. */
+/** Formats a maintenance window in the syntax that {@link parseWindow} accepts. */
 export function windowWords({ days, from, to, zone }: MaintenanceWindow): string {
   return `${days.length === weekdays.length ? 'daily' : days.join(',')} ${from}-${to} ${zone}`
 }

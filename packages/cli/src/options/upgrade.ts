@@ -9,7 +9,7 @@ import { addYesOption, type SigningOptions } from './proposal.js'
 import { parseStrategy, type WrittenStrategy } from './schedule.js'
 import { oneOf, parseCount, parseDuration, parseVersion, repeated } from './values.js'
 
-/** The folder of a proposal and of its check records, unless `--out` names another. */
+/** The default folder for a release's proposal and the records of its checks. `--out` overrides it. */
 export const defaultProposalFolder = 'upgrade'
 
 export interface UpgradeOptions extends PeerOptions, WriteOptions, UpgradeTerms {

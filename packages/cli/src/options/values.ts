@@ -20,7 +20,7 @@ export function repeated<T>(parse: (text: string) => T): (text: string, before?:
   return (text, before = []) => [...before, parse(text)]
 }
 
-/** Parses the value of a remembered option. `none` turns the option off. */
+/** Parses the value of an option that the peer persists across starts. The value `none` becomes false, which turns the option off. */
 export function orNone(text: string): string | false {
   return text !== 'none' && text
 }
@@ -32,7 +32,7 @@ export function parseDuration(text: string): number {
   const [, digits, unit = ''] = /^(\d+(?:\.\d+)?)(ms|s|m|h|d)$/.exec(text) ?? []
   if (digits === undefined) throw new InvalidArgumentError('A duration has the form 500ms, 10s, 5m, 2h or 7d.')
   const ms = Math.round(Number(digits) * (unitMs[unit] ?? 1))
-  // Far longer durations would lead to times that a date cannot express.
+  // The limit keeps the current time plus the duration within the range of a `Date`.
   if (ms > 365_000 * 86_400_000) throw new InvalidArgumentError('A duration can be at most 365000d.')
   return ms
 }
@@ -67,7 +67,7 @@ export function between(min: number, max: number): (text: string) => number {
   }
 }
 
-/** Creates a parser that accepts only these words. */
+/** Creates a parser for an option that accepts only the given choices. */
 export function oneOf<Choice extends string>(what: string, choices: readonly Choice[]): (text: string) => Choice {
   return text => {
     if (choices.includes(text as Choice)) return text as Choice

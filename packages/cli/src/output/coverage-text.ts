@@ -1,5 +1,5 @@
-// Sums up what the peers have tested before their switch. The announcements say which peers make a statement. Its names and numbers come
-// from one of those peers, so a large network costs no more questions and no more lines than a small one.
+// Summarises what the peers have tested before their switch to a release (the coverage). The announcements show which peers report each
+// result. The details of a result come from one of those peers, so a large network needs no more queries or output lines than a small one.
 
 import {
   coverageStatements,
@@ -12,11 +12,11 @@ import {
 } from '@instar/core'
 import type { PeerProgress } from '@instar/planner'
 
-/** One statement of some peers. */
+/** One line of the coverage summary: a result, such as "not tested", that one or more peers report. */
 export interface CoverageLine {
   readonly kind: CoverageKind | 'unknown'
   readonly result: keyof typeof labels
-  /** The number of these peers. */
+  /** The number of peers that report this result. */
   readonly peers: number
   readonly text: string
 }
@@ -25,10 +25,9 @@ const labels = { tested: 'Tested', untested: 'Not tested', accepted: 'Accepted',
 const askedPeersMax = 5
 
 /**
- * Returns a line for each statement that a peer makes about a version.
- *
- * @param peers those that have upgraded to the version, with the local peer first
- * @param ask returns the coverage of a peer, if that peer shares it
+ * Returns one line for each coverage result that at least one peer reports for a version.
+ * @param peers the peers that have upgraded to the version, with the local peer first
+ * @param fetchCoverage returns the coverage of a peer, if that peer shares it
  */
 export async function summariseCoverage(
   peers: ReadonlyArray<Pick<PeerProgress, 'peer' | 'running' | 'coverage'>>,

@@ -38,9 +38,9 @@ export function cleanLine(text: string): string {
     .join('')
 }
 
-/** Returns how many columns of a terminal a clean line takes. */
+/** Returns how many terminal columns a line takes. The line must already be sanitized with {@link cleanLine}. */
 export function measureWidth(line: string): number {
-  // The library takes microseconds for each text, and a table can have 100,000 cells.
+  // Plain text takes a fast path, because `stringWidth` needs microseconds per call, and a table can have 100,000 cells.
   return /^[ -~–…]*$/.test(line) ? line.length : stringWidth(toTerminalText(line))
 }
 
@@ -53,7 +53,7 @@ export function toTerminalText(lines: Lines): string {
     .join('\n')
 }
 
-/** Splits the message of an error that lists the differences of the author's contracts. Any other message stays one line. */
+/** Splits an error message into lines if it lists the differences between the author's contracts. Any other message stays one line. */
 export function splitListing(thrown: unknown, message: string): string[] {
   return thrown instanceof InstarError && thrown.detail['isListing'] === true ? thrown.message.split('\n') : [message]
 }

@@ -1,15 +1,18 @@
 import { createNamer } from '@instar/core'
 
-/** In a large network, the names are fetched less often: every 50 s with 5,000 peers. */
+/** How long the names are cached, per known peer. A large network thus fetches them less often: every 50 s with 5,000 peers. */
 const keepMsPerPeer = 10
 
-/** The names of peers, for display. Messages of all packages name a peer by its short id, and get its name only when they are printed. */
+/**
+ * A cache of the peers' display names. Messages of all packages refer to a peer by its short id, which the CLI replaces with the name when
+ * it prints them.
+ */
 export class PeerNames {
   #byId = new Map<string, string>()
   #namer = createNamer(this.#byId)
   #keepUntilMs = 0
 
-  /** Fetches the names from a peer, unless they are recent. Never fails, because every command also works with short ids. */
+  /** Fetches the names from a peer, unless the cached ones are still fresh. Never fails, because every command also works with short ids. */
   async refresh(client: { readonly names: () => Promise<Record<string, string>> }): Promise<void> {
     if (performance.now() < this.#keepUntilMs) return
     this.#byId = await client.names().then(

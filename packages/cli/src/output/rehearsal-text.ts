@@ -1,10 +1,10 @@
-// The lines on a replay and a count, for `instar status` and `instar peer rehearse`.
+// Formats the results of a rehearsal (its replay of requests and its count of data) for `instar status` and `instar peer rehearse`.
 
 import { describeCounted, describeLeftOut, describeLoss, plural, type DataCount, type Replay } from '@instar/core'
 
 const findingsMax = 10
 
-/** Describes a replay: one line that begins with `label`, and below it one line for each difference. */
+/** Formats the result of replaying recent reads against both releases: one line that begins with `label`, and then one line for each difference. */
 export function replayLines(label: string, replay: Replay): string[] {
   const { reads, sampled = reads, skipped, differences, isAccepted, isOfEntries } = replay
   const { entries = isOfEntries ? reads : 0, leftOut = [] } = replay
@@ -24,7 +24,10 @@ export function replayLines(label: string, replay: Replay): string[] {
 
 const lossMarks = { authors: 'declared by the authors', operator: 'approved' }
 
-/** Describes a count: one line that begins with `label`, and below it one line for each loss and each gap. */
+/**
+ * Formats the result of counting the data before and after a migration. The first line begins with `label`. One line follows for each loss,
+ * and for each part that was not counted.
+ */
 export function countLines(label: string, count: DataCount): string[] {
   const { losses, gaps } = count
   const lines = losses

@@ -7,16 +7,16 @@ type Terms = Pick<ClassUpgrade, 'probationMs' | 'stableMs'>
 type State = RollOutPeer['state']
 type Announced = Pick<NeighbourStatus, 'peer' | 'versions'>
 
-/** A roll-out stands still if no peer takes a step for this long, beyond the length of a running probation or trial. */
+/** A roll-out counts as stalled if no peer changes its phase for this long, plus the duration of a running probation or trial. */
 const patienceMs = 10_000
 const namedMax = 3
 const begunStates: readonly State[] = ['upgrading', 'trial', 'committed']
-/** Up to this many peers announce each step at once (§13). */
+/** In a network of up to this many peers, each peer announces every step of its upgrade immediately (§13). */
 const smallNetworkMax = 5
 
 /**
- * Shows the progress of a roll-out: as one updating line on a terminal, and otherwise as one line for each wave. When the roll-out stands
- * still, it also prints what the peers wait for.
+ * Shows the progress of a roll-out: as one updating line on a terminal, and otherwise as one line for each wave. When the roll-out stalls,
+ * it also prints what the peers wait for.
  */
 export class RollOutProgress {
   readonly #terms: readonly Terms[]
@@ -36,7 +36,7 @@ export class RollOutProgress {
     this.#page = page
   }
 
-  /** Shows what is new since the last call. @param announced what the live peers announce */
+  /** Prints the progress since the last call. @param announced the announced versions of the live peers */
   show(rollOut: RollOut, announced: readonly Announced[], nowMs: number): void {
     const { version } = rollOut
     const live = rollOut.peers.filter(each => each.reachable).sort((a, b) => a.wave - b.wave)
@@ -49,7 +49,10 @@ export class RollOutProgress {
     this.#page?.draw(progressLine(live.length, state => countIn(live, state), begun, rollOut.expectedEnd, nowMs))
   }
 
-  /** Shows the new counts of a roll-out that does not list all members. The members are those of the last call of {@link show}. */
+  /**
+   * Updates the progress from the counts of a roll-out report that does not list all members. It reuses the member list from the last call
+   * of {@link show}.
+   */
   showCounts({ version, states, waves: counts = [], expectedEnd }: RollOut, nowMs: number): void {
     const { waves, silent } = this.#members
     const begun = waves.map(([first]) => begunStates.some(state => counts[first?.wave ?? 0]?.[state] !== undefined))
@@ -91,16 +94,16 @@ export class RollOutProgress {
     if (this.#lastStep?.phases !== phases) this.#lastStep = { phases, atMs: nowMs }
     const plannedMs = this.#terms.flatMap(({ probationMs, stableMs }) => [
       all.includes('probation') ? probationMs : 0,
-      // A member of a larger network may announce the start of its trial late.
+      // `preparing` counts as a possible trial, because a member of a larger network may announce the start of its trial late.
       all.includes('trial') || (all.includes('preparing') && announced.length > smallNetworkMax) ? stableMs : 0
     ])
     return nowMs - this.#lastStep.atMs > patienceMs + Math.max(0, ...plannedMs)
   }
 
-  /** Prints the reasons of the earliest waves, because later waves only wait for them. */
+  /** Prints why the peers of the earliest waves are waiting. Later waves only wait for the earlier ones, so their reasons are omitted. */
   #printReasons(version: number, live: readonly RollOutPeer[]): void {
     const pending = live.filter(each => each.state !== 'committed' && each.detail !== undefined)
-    // A reason can contain a countdown or a rate, whose change is not worth a new line.
+    // Group the reasons without their numbers. Otherwise each change of a countdown or a rate would print a new line.
     const byReason = Map.groupBy(pending, ({ detail = '' }) => detail.replace(/( ?\b\d[\d.]*( [a-zA-Z]+)?)+/g, ''))
     for (const [key, peers] of [...byReason].slice(0, namedMax)) {
       if (this.#printedReasons.has(key)) continue

@@ -33,7 +33,7 @@ import { countLines, replayLines } from './rehearsal-text.js'
 /** Maximum number of rows in a table of peers, unless the user passes `--peers`. */
 export const peerRowsMax = 40
 
-/** To skip repeated lines, the last line about this many subjects is kept. */
+/** To suppress duplicate event lines, the formatter caches the last line for up to this many subjects (peers or event types). */
 const subjectsMax = 100
 
 /** The status lists only this many peers and this many entries of each history, so that it fits a screen. */
@@ -78,7 +78,7 @@ function currentVersions({ versions, running }: PeerStatus): PeerStatus['version
   )
 }
 
-/** Returns the first `countMax` entries of a history, and says how to see the others. */
+/** Returns the first `countMax` entries of a history, followed by a hint to use `--history` if there are more. */
 function shortened(entries: readonly string[], countMax: number, indent = ' '.repeat(9)): readonly string[] {
   const more = entries.length - countMax
   return more > 0 ? [...entries.slice(0, countMax), `${indent}and ${more} more (--history)`] : entries
@@ -148,7 +148,7 @@ function endpointLine({ name, kind, host, port, listeners }: NonNullable<PeerSta
   return `endpoint ${name}: ${inner}, no listener yet (instar ${command}<address>)`
 }
 
-/** Says how others reach this peer. A peer without a connection also lists the addresses that it has tried. */
+/** Formats how other peers reach this peer. If the peer has no connection, also lists the addresses that it has tried. */
 function reachLines({ reach, unreachable = [], peerCounts }: PeerStatus): string[] {
   const tried =
     peerCounts.connected > 0
@@ -190,7 +190,7 @@ function renewalLine({ renewal }: PeerStatus['trust']): readonly string[] {
   return [`signs    ${renewal.next === undefined ? 'nothing now' : `a new timestamp at ${renewal.next}`}${one}`]
 }
 
-/** Says whether this peer is admitted, and which peers are not (R21). */
+/** Formats the status lines that show whether this peer is admitted, and which peers are excluded (R21). */
 function admissionLines({ admission }: PeerStatus, output: Output): readonly string[] {
   const { admitted, reason, certificate, revoked, excluded, excludedCounts, groups } = admission
   const until = certificate?.expires === undefined ? '' : `, its certificate expires at ${certificate.expires}`
@@ -323,7 +323,7 @@ export function rangeWords(range: Readonly<PeerStatus['served']>): string {
 /** Upgrades in progress are not red, because they must not look like failures (R18). */
 const colours = { upgrading: 'cyan', trial: 'cyan', committed: 'green', failed: 'red', stopped: 'red' } as const
 
-/** Returns the state that users see for a phase, in its colour. */
+/** Converts an internal upgrade phase into the coloured name of the state that users see, such as `trial`. */
 export function stateText(phase: Phase, output: Output): string {
   return paintState(stateOf(phase), output)
 }
@@ -383,7 +383,10 @@ function timesLeft({ stableLeftMs, timeoutLeftMs, idleLeftMs }: Trial): string {
   ].join(', ')
 }
 
-/** Returns a function that describes each event in one line. It skips an event that would repeat the last line about its subject. */
+/**
+ * Returns a function that formats each event as one line. It returns undefined if the line would duplicate the last one for the same peer
+ * or event type.
+ */
 export function createEventLines(output: Output): (event: ControlEvent) => string | undefined {
   const last = new Map<string, string>()
   return event => {
@@ -423,8 +426,8 @@ function eventText(event: ControlEvent, output: Output): string | undefined {
 const failureWords: Partial<Record<string, string>> = { committed: 'failed after its commit', trial: 'failed on trial' }
 
 /**
- * Shows a version that waits for an approval. Empty for any other version. Each line of the authors' notes begins with a bar, and is too
- * short to wrap, so that it cannot pose as a line of Instar.
+ * Formats the details of a version that waits for the operator's approval. Empty for any other version. Each line of the authors' notes
+ * begins with `|`, and is too short to wrap, so that the notes cannot imitate Instar's own output.
  */
 export function approvalText({ version, title, approval }: PeerStatus['versions'][number], notesMax = Infinity): Lines {
   if (approval === undefined) return []

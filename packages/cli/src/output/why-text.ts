@@ -10,7 +10,7 @@ export function whyText(why: Why, output: Output, nowMs: number): Lines {
     why.lastHeardMs === undefined || why.lastHeardMs === 0 ? '' : ` (heard ${durationWords(why.lastHeardMs)} ago)`
   const lines = [`${output.names.withId(why.peer)}${heard}`, why.summary, ...facadeLines(why)]
   if (why.differences !== undefined) lines.push(`Its last release responds differently: ${why.differences}.`)
-  // Versions retire in order, so the oldest one explains why the others are still served.
+  // Omit the middle of the finished versions. Versions retire in order, so the oldest one explains why the others are still served.
   const skipped = why.versions.filter(({ phase }) => phase === 'committed' || phase === 'superseded').slice(1, -2)
   for (const version of why.versions) {
     if (version === skipped[0]) lines.push('', `and ${skipped.length} more: instar status --history`)
@@ -27,7 +27,7 @@ export function whyText(why: Why, output: Output, nowMs: number): Lines {
   return [...lines, ...exceptionLines(why, nowMs), ...outputLines(why, nowMs)]
 }
 
-/** Returns the last errors of a peer's class, and the last lines of its failed program, for one version. */
+/** Formats the diagnostics of one version: the last exceptions of the peer's class, and the last output lines of its failed program. */
 export function lastLines(why: Why, version: number | undefined, nowMs: number): readonly string[] {
   const exceptions = why.exceptions?.filter(each => each.version === version)
   return [
@@ -64,7 +64,7 @@ function faultLine(
   return `${name} v${version}${where}${what}: ${kind} ${often} ${age} ago${whose}: ${cause}`
 }
 
-/** Says for each version whether the object itself or a simulation object answers its calls. */
+/** Formats one line per version that shows whether the object itself or a simulation object handles that version's calls. */
 function facadeLines({ facades }: Why): readonly string[] {
   if (facades.length < 2) return []
   return facades.map(({ version, role, model }) =>

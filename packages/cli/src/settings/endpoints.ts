@@ -1,5 +1,5 @@
 // The operator's choices for an endpoint are stored as the values `endpoint.<name>=[public:]<address>` and `port.<name>=<port>`. The peer
-// checks the address and the port.
+// validates the address and the port.
 
 import { endpointsOf, InstarError, mainEndpoint, type Program } from '@instar/core'
 import type { ConfigChange } from '@instar/node/control'
@@ -20,7 +20,7 @@ interface ListedEndpoint {
 const publicPrefix = 'public:'
 const namesIn = (program: Program): string[] => endpointsOf(program).map(each => each.name)
 
-/** Lists the endpoints of the releases, and then those that only the operator has named. */
+/** Lists the endpoints that the releases declare, and then those that appear only in the operator's settings. */
 export function listEndpoints(releases: readonly ProgramRelease[], values: SettingValues): ListedEndpoint[] {
   return [...new Set([...collectNames(releases, namesIn), ...listNamesAfter(['endpoint', 'port'], values)])].map(
     name => {
@@ -37,7 +37,7 @@ export function listEndpoints(releases: readonly ProgramRelease[], values: Setti
   )
 }
 
-/** Returns the change that gives an endpoint an address for callers. @throws InstarError BadInput */
+/** Returns the configuration change that binds an endpoint to an address for callers. @throws InstarError BadInput */
 export function planEndpointBinding(
   releases: KnownReleases,
   name: string,
@@ -58,13 +58,13 @@ export function planEndpointBinding(
   return { set: { [toValueName('endpoint', name)]: isPublic ? publicPrefix + address : address } }
 }
 
-/** Returns the change that fixes the port on which the program listens. @throws InstarError BadInput */
+/** Returns the configuration change that pins the port on which the program listens. @throws InstarError BadInput */
 export function planPin(releases: KnownReleases, name: string, port: string): ConfigChange {
   assertDeclared(releases, namesIn, name, `The program has no endpoint ${name}`)
   return { set: { [toValueName('port', name)]: port } }
 }
 
-/** Returns the change that removes the address or the pinned port of an endpoint. @throws InstarError BadInput */
+/** Returns the configuration change that removes the address or the pinned port of an endpoint. @throws InstarError BadInput */
 export function planEndpointReset(values: SettingValues, name: string, what: 'address' | 'port'): ConfigChange {
   const key = `${what === 'port' ? what : 'endpoint'}.${name}`
   if (key in values) return { unset: [key] }

@@ -1,4 +1,4 @@
-// A grant is stored as the value `grant.<process>.<permission>=yes`.
+// A grant is an operator's permission for one process of a program. It is stored as the configuration value `grant.<process>.<permission>=yes`.
 
 import { grantsOf, grantWords, InstarError, toGrant, type Grant, type Program } from '@instar/core'
 import type { ConfigChange } from '@instar/node/control'
@@ -12,7 +12,7 @@ interface ListedGrant extends Grant {
   readonly effect: string | undefined
 }
 
-/** Lists the permissions that releases request, and then the further ones that the operator has granted. */
+/** Lists the permissions that releases request, and then any other permissions that the operator has granted. */
 export function listGrants(releases: readonly ProgramRelease[], values: SettingValues): ListedGrant[] {
   return [...new Set([...collectNames(releases, grantsOf), ...Object.keys(values)])].flatMap(name => {
     const grant = toGrant(name)
@@ -22,7 +22,7 @@ export function listGrants(releases: readonly ProgramRelease[], values: SettingV
   })
 }
 
-/** Returns the change that grants permissions to a process. @throws InstarError BadInput */
+/** Returns the configuration change that grants permissions to a process. @throws InstarError BadInput */
 export function planGrant(releases: KnownReleases, process: string, permissions: readonly string[]): ConfigChange {
   assertProcess(releases, process)
   const requestsIn = (program: Program): string[] =>
@@ -40,7 +40,7 @@ export function planGrant(releases: KnownReleases, process: string, permissions:
   return { set: Object.fromEntries(permissions.map(each => [`grant.${process}.${each}`, 'yes'])) }
 }
 
-/** Returns the change that withdraws permissions from a process. @throws InstarError BadInput */
+/** Returns the configuration change that withdraws permissions from a process. @throws InstarError BadInput */
 export function planWithdrawal(values: SettingValues, process: string, permissions: readonly string[]): ConfigChange {
   const missing = permissions.find(each => !(`grant.${process}.${each}` in values))
   if (missing === undefined) return { unset: permissions.map(each => `grant.${process}.${each}`) }

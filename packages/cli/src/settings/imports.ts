@@ -2,16 +2,15 @@ import { getsImportedValue, listsEnvFiles, processesOf, type Program } from '@in
 import type { ConfigChange } from '@instar/node/control'
 import type { ProgramRelease } from './releases.js'
 
-/** What `--file` does with the values of a .env file. */
+/** The plan for importing a .env file with `--file`: the configuration change, and the variables that are skipped. */
 export interface PlannedImport {
   readonly change: ConfigChange
-  /** The names that no service would get under Docker. */
+  /** The variables that are not imported, because Docker Compose would pass them to no service. */
   readonly skipped: readonly string[]
 }
 
 /**
- * Selects the values that a release of a compose file uses. Any other service gets all values.
- *
+ * Plans the import of a .env file. A release from a compose file gets only the values that it uses. Any other service gets all values.
  * @param releases undefined if the peer does not know its service yet. The peer then stores all values, and selects them at each start
  * @param envFile the absolute path of the file
  */
@@ -32,7 +31,10 @@ export function planImport(
   return { change: { set, envFile }, skipped }
 }
 
-/** Returns the lines that list the skipped names. @param stored the names of the peer's values */
+/**
+ * Returns a message that lists the variables of a .env file that were not imported.
+ * @param stored the names of the values that the peer already stores
+ */
 export function describeSkipped(skipped: readonly string[], stored: readonly string[] = []): string[] {
   if (skipped.length === 0) return []
   const lines = [

@@ -7,7 +7,11 @@ import type { StoredMount } from '@instar/node'
 import type { ConfigChange } from '@instar/node/control'
 import { assertHasProgram, assertProcess, type KnownReleases } from './releases.js'
 
-/** Returns the change that adds a mount, or replaces the one with its target and process. The peer checks the source. @throws InstarError BadInput */
+/**
+ * Returns the configuration change that adds a mount, or replaces the mount with the same target and process. The peer validates the source
+ * path.
+ * @throws InstarError BadInput
+ */
 export function planMount(
   releases: KnownReleases,
   mounts: readonly StoredMount[],
@@ -38,7 +42,7 @@ export function planMount(
   return { set: { [name]: `${source}:${target}${isWritable ? ':rw' : ''}` }, unset }
 }
 
-/** Returns the change that removes a mount. @throws InstarError BadInput */
+/** Returns the configuration change that removes a mount. @throws InstarError BadInput */
 export function planUnmount(mounts: readonly StoredMount[], path: string, process: string | undefined): ConfigChange {
   const target = toTarget(path)
   const unset = mounts.filter(each => each.target === target && each.process === process).map(each => each.name)
@@ -50,12 +54,15 @@ export function planUnmount(mounts: readonly StoredMount[], path: string, proces
   throw new InstarError('BadInput', `This peer has no mount at ${target} ${describeScope(process)}: ${remedy}.`)
 }
 
-/** Says which processes get a mount, as in "for web". */
+/** Describes which processes get a mount, such as "for web" or "for all processes". */
 export function describeScope(process: string | undefined): string {
   return `for ${process ?? 'all processes'}`
 }
 
-/** A mount inside a volume or the release can be intended, and so can one over a read-only volume. One around them hides neither. */
+/**
+ * Throws if a mount's target is exactly the path of the release or of a writable volume, which the mount would hide. A mount inside them,
+ * or over a read-only volume, can be intentional. A mount on a parent folder hides neither.
+ */
 function assertCoversNothing(releases: KnownReleases, target: string, process: string | undefined): void {
   if (target === releasePath)
     throw new InstarError(

@@ -1,5 +1,5 @@
-// The commands for a program's settings store ordinary configuration values. So they need no routes of their own, and also work with a
-// peer of Instar 0.4.0. This file has their I/O, and the rest of the folder is pure.
+// The commands for a program's settings store ordinary configuration values. So they need no routes of their own in the control API, and
+// also work with a peer of Instar 0.4.0. This file does their I/O, and the rest of the folder is pure.
 
 import { resolve } from 'node:path'
 import { InstarError, isLaterRelease, noClass, unlessCode } from '@instar/core'
@@ -29,14 +29,14 @@ export function addSettingOptions(command: Command): Command {
 
 /** Reads the settings from the peer's directory, because the control API never returns a value. */
 export async function loadSettings(io: Io, options: PeerOptions): Promise<ProgramSettings> {
-  // This request explains the problem to a user who may not control the peer.
+  // The result is unused. The request only gives a clear error to a user who may not control the peer.
   await withPeer(options, io, client => client.config()).catch(unlessCode('PeerNotRunning'))
   const { loadProgramSettings } = await import('@instar/node')
   const directory = dataDirectoryOf(options, io)
   return asPeerUser(directory, () => loadProgramSettings(directory))
 }
 
-/** Lists the programs of a running or stopped peer. */
+/** Lists the program releases that the settings of a running or stopped peer apply to. */
 export async function loadReleases(io: Io, options: PeerOptions): Promise<ProgramRelease[]> {
   return (await loadService(io, options)).releases ?? []
 }
@@ -49,7 +49,7 @@ export async function prepareImport(
   file: string
 ): Promise<PlannedImport> {
   const { releases, instar = '' } = await loadService(io, options).catch((thrown: unknown): KnownService => {
-    // The peer can select the values itself. If it is out of reach, the change reports that.
+    // Continue without the releases, because the peer can select the values itself. If the peer is unreachable, applying the change reports that.
     if (thrown instanceof InstarError) return {}
     throw thrown
   })
@@ -58,12 +58,12 @@ export async function prepareImport(
   return { change: isLaterRelease('0.5.0', instar) ? { set: change.set } : change, skipped }
 }
 
-/** Like {@link loadReleases}, but reads nothing with `--in-advance`. */
+/** Like {@link loadReleases}, but returns `unchecked` with `--in-advance`, so that names are not validated. */
 export async function maybeLoadReleases(io: Io, options: SettingOptions): Promise<KnownReleases> {
   return options.inAdvance ? 'unchecked' : loadReleases(io, options)
 }
 
-/** Makes a change, and prints the result. @param effect continues the sentence "This peer …" */
+/** Applies a configuration change to the peer, and prints the result. @param effect continues the sentence "This peer …" */
 export async function applySetting(
   io: Io,
   options: SettingOptions,
@@ -79,7 +79,7 @@ export async function applySetting(
 interface KnownService {
   /** Undefined if the peer has no version yet. */
   readonly releases?: ProgramRelease[] | undefined
-  /** The release of Instar, if the peer runs. */
+  /** The version of Instar that the peer runs. Undefined if the peer is stopped. */
   readonly instar?: string | undefined
 }
 

@@ -18,7 +18,10 @@ export interface ProgramRelease {
   readonly program: Program
 }
 
-/** The releases that must have the names in a change. With `--in-advance`, the names are not checked. */
+/**
+ * The releases against which a setting's names, such as a volume's, are validated. It is `unchecked` with `--in-advance`, which skips the
+ * validation.
+ */
 export type KnownReleases = readonly ProgramRelease[] | 'unchecked'
 
 /** Lists the programs that a peer's settings apply to, oldest first. A version that leaves the program unchanged is omitted. */
@@ -34,12 +37,12 @@ export function selectReleases(log: VersionLog, position: PeerPosition): Program
   return releases.filter((each, i) => releases.findIndex(({ program }) => program === each.program) === i)
 }
 
-/** Returns each name that any release has, once. */
+/** Returns the distinct names, such as those of volumes or endpoints, that `namesIn` finds in any of the releases. */
 export function collectNames(releases: readonly ProgramRelease[], namesIn: (program: Program) => string[]): string[] {
   return [...new Set(releases.flatMap(({ program }) => namesIn(program)))]
 }
 
-/** @throws InstarError BadInput if the peer has no program */
+/** Checks that the peer's service is a program, because only programs have these settings. @throws InstarError BadInput if the peer has no program */
 export function assertHasProgram(releases: KnownReleases): void {
   if (releases === 'unchecked' || releases.length > 0) return
   throw new InstarError(
@@ -48,7 +51,11 @@ export function assertHasProgram(releases: KnownReleases): void {
   )
 }
 
-/** @param flaw the start of the error message @throws InstarError BadInput if no release has this name */
+/**
+ * Checks that at least one release declares a name, such as that of a volume or an endpoint.
+ * @param problem the start of the error message
+ * @throws InstarError BadInput if no release has this name
+ */
 export function assertDeclared(
   releases: KnownReleases,
   namesIn: (program: Program) => string[],
@@ -63,7 +70,7 @@ export function assertDeclared(
   throw new InstarError('BadInput', `${flaw}: ${choose}add --in-advance if it is for a future release.`)
 }
 
-/** @throws InstarError BadInput if no release has this process */
+/** Checks that at least one release declares a process with this name. @throws InstarError BadInput if none does */
 export function assertProcess(releases: KnownReleases, process: string): void {
   const namesIn = (program: Program): string[] => processesOf(program).map(each => each.name)
   assertDeclared(releases, namesIn, process, `The program has no process ${process}`)

@@ -3,10 +3,10 @@ import { InstarError } from '@instar/core'
 import type { ProgramSettings } from '@instar/node'
 import { configNamePattern } from '@instar/node/control'
 
-/** The stored values that are no secrets, by their names. */
+/** A peer's stored configuration values, by key, without the secret ones. */
 export type SettingValues = ProgramSettings['values']
 
-/** Lists the volumes or endpoints that have a value with one of these prefixes. */
+/** Lists the names of volumes or endpoints that appear in a stored key `<prefix>.<name>` with one of these prefixes. */
 export function listNamesAfter(prefixes: readonly string[], values: SettingValues): string[] {
   return Object.keys(values).flatMap(key => {
     const [prefix = '', name = ''] = key.split('.')
@@ -14,7 +14,7 @@ export function listNamesAfter(prefixes: readonly string[], values: SettingValue
   })
 }
 
-/** Returns the name of the value for a volume or an endpoint. @throws InstarError BadInput if a peer could not read that name */
+/** Returns the configuration key `<prefix>.<name>` for a volume or an endpoint. @throws InstarError BadInput if that is not a valid key */
 export function toValueName(prefix: string, name: string): string {
   if (configNamePattern.test(`${prefix}.${name}`)) return `${prefix}.${name}`
   throw new InstarError(

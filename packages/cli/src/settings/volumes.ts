@@ -9,16 +9,19 @@ import { listNamesAfter, toValueName, type SettingValues } from './stored-names.
 interface ListedVolume {
   readonly name: string
   readonly kind: string
-  /** The versions that have the volume. Empty if only the operator has named it. */
+  /** The versions that declare the volume. Empty if it appears only in the operator's settings. */
   readonly declaredBy: readonly number[]
   readonly isKeptByOperator: boolean
-  /** The versions that declare the volume as kept. */
+  /** The versions that declare the volume as kept (never copied for rollbacks or backups). */
   readonly keptByVersions: readonly number[]
-  /** Undefined for a database, whose address is a secret. */
+  /** The volume's folder on this machine. Undefined for a database, whose address is a secret. */
   readonly folder: string | undefined
 }
 
-/** Lists the volumes of the releases, and then those that only the operator has named. @param directory where unbound volumes lie */
+/**
+ * Lists the volumes that the releases declare, and then those that appear only in the operator's settings.
+ * @param directory the parent folder of volumes that are not bound to another folder
+ */
 export function listVolumes(
   releases: readonly ProgramRelease[],
   values: SettingValues,
@@ -39,21 +42,21 @@ export function listVolumes(
   })
 }
 
-/** Lists the versions that declare a volume as kept. */
+/** Lists the versions that declare a volume as kept (never copied for rollbacks or backups). */
 export function listKeepingVersions(releases: readonly ProgramRelease[], name: string): number[] {
   return releases
     .filter(({ program }) => foldersOf(program).includes(name) && !foldersOf(program, 'rolled back').includes(name))
     .map(each => each.version)
 }
 
-/** Returns the change that marks a volume as kept. @throws InstarError BadInput */
+/** Returns the configuration change that marks a volume as kept, so that rollbacks and backups omit it. @throws InstarError BadInput */
 export function planKeep(releases: KnownReleases, name: string): ConfigChange {
   if (name === 'data') throw new InstarError('BadInput', 'The data folder cannot be kept: name another volume.')
   assertFolderVolume(releases, name)
   return { set: { [toValueName('kept', name)]: 'yes' } }
 }
 
-/** Returns the change that removes the operator's mark. @throws InstarError BadInput */
+/** Returns the configuration change that removes the operator's `kept` mark from a volume. @throws InstarError BadInput */
 export function planUnkeep(releases: readonly ProgramRelease[], values: SettingValues, name: string): ConfigChange {
   if (`kept.${name}` in values) return { unset: [`kept.${name}`] }
   const [version] = listKeepingVersions(releases, name)
@@ -65,7 +68,7 @@ export function planUnkeep(releases: readonly ProgramRelease[], values: SettingV
   )
 }
 
-/** Returns the change that binds a volume to a folder. The peer checks the folder. @throws InstarError BadInput */
+/** Returns the configuration change that binds a volume to a folder. The peer validates the folder. @throws InstarError BadInput */
 export function planVolumeBinding(releases: KnownReleases, name: string, folder: string): ConfigChange {
   if (name === 'data')
     throw new InstarError(
@@ -76,7 +79,10 @@ export function planVolumeBinding(releases: KnownReleases, name: string, folder:
   return { set: { [toValueName('folder', name)]: folder } }
 }
 
-/** Returns the change that puts a volume into the peer's directory again. @throws InstarError BadInput */
+/**
+ * Returns the configuration change that removes a volume's binding, so that it uses its default folder in the peer's directory.
+ * @throws InstarError BadInput
+ */
 export function planVolumeUnbinding(values: SettingValues, name: string): ConfigChange {
   if (`folder.${name}` in values) return { unset: [`folder.${name}`] }
   throw new InstarError(

@@ -104,7 +104,7 @@ export async function holdsCertificates(path: string, io: Io): Promise<boolean> 
     const [first = path] = await filesIn(path, io)
     return 'signed' in (JSON.parse(await readFile(resolve(io.cwd, first), 'utf8')) as object)
   } catch {
-    // The caller then reads the path as a proposal, and reports what is wrong with it.
+    // An unreadable path counts as no certificate. The caller then reads it as a proposal, and reports the error.
     return false
   }
 }
@@ -116,7 +116,7 @@ export async function deliverCertificates(path: string, options: PeerOptions & W
   for (const file of await filesIn(path, io)) {
     const bytes = await readInputFile(resolve(io.cwd, file), certificateBytesMax)
     const count = signatureCount(trusted, bytes)
-    // A certificate without any known signature may belong to a key rotation that is not published yet.
+    // Skip the check if no signature is from a known key, because the certificate may belong to a key rotation that is not published yet.
     if (count.signed > 0) assertEnough(file, count)
     if (options.dryRun === true) {
       io.result({ dryRun: true, file }, () => `Would deliver ${file}.`)
@@ -135,7 +135,7 @@ interface CertificateFile {
   readonly file: string
   readonly bytes: Uint8Array
   readonly certificate: Certificate
-  /** Says which peer the certificate admits, and on which terms. */
+  /** A sentence that names the peer that the certificate admits, with its class, groups and expiry. */
   readonly words: string
 }
 
@@ -169,7 +169,7 @@ export async function signCertificates(path: string, options: SignProposalOption
   assertEnough(path, { signed, threshold: keys.threshold })
 }
 
-/** Returns how many signatures the certificate has afterwards. */
+/** Adds signatures to a certificate file, up to the threshold. Returns how many signatures the certificate has afterwards. */
 async function signFile(
   { file, bytes: before, certificate }: CertificateFile,
   trusted: TrustState,
@@ -254,30 +254,37 @@ export function namedAdmittees(
   })
 }
 
-/** Returns the members, even silent and lapsed ones, whose certificate matches. Each keeps the terms of that certificate. */
+/**
+ * Returns the members whose certificate satisfies `matches`, including unreachable members and those with an expired certificate. Each
+ * keeps its current groups and lifetime.
+ */
 export function membersWith(
   status: PeerStatus,
   matches: (certificate: CertificateStatus) => boolean
 ): readonly Admittee[] {
-  // A peer shows its own certificate even if that is revoked. The list of expiries contains only certificates that are not.
+  // The status shows the local peer's certificate even if it is revoked. So use `expiries` to tell, which lists only certificates that are
+  // not revoked.
   const isMember = status.admission.admitted || status.expiries.some(({ name }) => name === status.peer)
   const known = [...(isMember ? [selfOf(status)] : []), ...status.peers]
   return known.flatMap(({ peer, class: name, admitted, certificate }) => {
     if (certificate === undefined || !matches(certificate)) return []
     const { groups, expires: until, memberMs: lifeMs } = certificate
-    // The class that a peer announces has been checked only if the peer is admitted.
+    // Trust a peer's announced class only if the peer is admitted, because only then has the class been verified.
     return { peer, class: admitted ? name : certificate.class, groups, ...defined({ until, lifeMs }) }
   })
 }
 
-/** Whether a renewal includes something with this expiry. It looks so far ahead that the next warning is at least a year away. */
+/**
+ * Whether a document, token or certificate expires within 400 days, and so is included in a renewal. With this margin, the next expiry
+ * warning is at least a year away.
+ */
 export function isRenewed(expires: string | undefined, nowMs: number): boolean {
   return expires !== undefined && Date.parse(expires) - nowMs <= 400 * 86_400_000
 }
 
 /**
- * Returns the class of the local peer, which is the default class for new peers. A member without a service takes the only one of `classes`.
- *
+ * Returns the class of the local peer, which is the default class for new peers. If the local peer has no service, returns the only entry
+ * of `classes`.
  * @throws InstarError BadInput if there is no such class
  */
 export function localClass({ joined, class: name }: PeerStatus, classes: readonly string[] = []): string {

@@ -8,17 +8,16 @@ import type { VisitOptions } from './visit-network.js'
 
 const namedMax = 20
 
-/** The members that need an update, and what they miss until then. */
+/** The members that need an update of Instar, and a warning about the entries that they ignore until then. */
 interface OlderMembers {
   readonly needUpdate: readonly string[]
   readonly warning: string
 }
 
 /**
- * Finds the members whose release cannot read the pages of a proposed admission document (§5).
- *
- * @throws InstarError OtherRelease if the local peer would lose new pages, or if a member would lose a revocation; BadInput if a
- *   visitor would hold new pages
+ * Finds the members whose release of Instar is too old to read the overflow pages of a proposed admission document (§5).
+ * @throws InstarError OtherRelease if the local peer cannot store new pages, or if a member would lose a revocation; BadInput if only the
+ *   temporary peer of `--ticket` would hold new pages
  */
 export async function checkOlderMembers(
   proposal: Proposal,
@@ -56,7 +55,7 @@ export async function checkOlderMembers(
   return { needUpdate: older.map(each => each.peer), warning }
 }
 
-/** Prints the result of {@link checkOlderMembers}. */
+/** Prints the warning that {@link checkOlderMembers} has returned, if there is one. */
 export function warnOfOlderMembers(older: OlderMembers | undefined, io: Io): void {
   if (older !== undefined) io.result({ needUpdate: older.needUpdate }, () => io.style('yellow', older.warning))
 }

@@ -57,7 +57,8 @@ export interface ReadyProposal {
  */
 export function publishProposals(ready: readonly ReadyProposal[], options: PublishOptions, io: Io): Promise<Finished> {
   return publish(ready, options, io).catch(async (thrown: unknown) => {
-    // A fork can make each step of an upgrade fail, and only its own remedy helps. Other proposals may be part of that remedy.
+    // If publishing an upgrade fails, report a fork instead of the original error, because a fork can cause any of these failures. Other
+    // kinds of proposals keep their error, because they may serve to resolve the fork.
     if (ready.every(each => each.proposal.kind === 'upgrade'))
       await withPeer(options, io, client => client.status()).then(assertNotForked, () => undefined)
     throw thrown
@@ -89,7 +90,7 @@ async function publish(ready: readonly ReadyProposal[], options: PublishOptions,
     )
   }
   if (isDry || options.wait === 0) return finished
-  // An update of Instar can restart the local peer, and so can its halt.
+  // Retry across restarts, because publishing an update of Instar, or a halt of that update, can restart the local peer.
   const attempt = () => follow(proposals, finished, options, io)
   await (existsSync(join(dataDirectoryOf(options, io), 'launcher')) ? acrossRestarts(attempt, io) : attempt())
   return finished
@@ -98,7 +99,10 @@ async function publish(ready: readonly ReadyProposal[], options: PublishOptions,
 /** A publication this soon after the start of a schedule still counts as on time. */
 const graceMs = 10 * 60_000
 
-/** Describes the fixed times in a proposal's schedules that have passed since it was built. Unlike a deadline, they cannot move. */
+/**
+ * Describes each fixed start time in a proposal's schedules that has passed since the proposal was built. Unlike a deadline, such a time is
+ * absolute, so a late publication does not postpone it.
+ */
 export function missedStarts(proposal: Proposal, nowMs: number): readonly string[] {
   if (proposal.kind !== 'upgrade') return []
   const { classes, createdAt, instar } = proposal.change.descriptor
@@ -109,7 +113,10 @@ export function missedStarts(proposal: Proposal, nowMs: number): readonly string
     .map(time => `the schedule was to begin at ${time}, so peers would begin as soon as it is published`)
 }
 
-/** Waits until a member has the new documents, because a visitor's own copies end with the command. @throws InstarError Unreachable */
+/**
+ * Waits until a member has the new documents. The temporary peer of `--ticket` loses its own copies when the command ends.
+ * @throws InstarError Unreachable
+ */
 async function awaitDelivery(state: TrustState, options: PeerOptions, io: Io): Promise<void> {
   await withPeer(options, io, async client => {
     for (;;) {
@@ -124,7 +131,7 @@ async function awaitDelivery(state: TrustState, options: PeerOptions, io: Io): P
   })
 }
 
-/** Lets the local peer fetch the newest documents from its neighbours, and prints a note if some neighbours did not answer. */
+/** Lets the local peer fetch the newest documents from its neighbours, and prints a note if some neighbours did not respond. */
 async function catchUp(client: ControlClient, output: Output): Promise<void> {
   const peers = await client.catchUp()
   const silent = peers.filter(each => each.heads === undefined)
@@ -154,7 +161,7 @@ async function finish(
   return { ...joined, joined: joined.state.targets !== undefined }
 }
 
-/** Rethrows an error of `finishProposals`. Only its error for missing signatures names a threshold. */
+/** Rethrows an error of `finishProposals`, as `SignaturesNeeded` if signatures are missing. Only that error has a `threshold` in its detail. */
 function rethrowUnsigned(thrown: unknown): never {
   const isUnsigned = thrown instanceof InstarError && thrown.code === 'NotTrusted' && 'threshold' in thrown.detail
   throw isUnsigned ? new SignaturesNeeded(thrown.message) : thrown
@@ -206,10 +213,9 @@ async function upload(
 }
 
 /**
- * Waits until other members have the bundles of a published version, so that it outlives the local peer. If that peer stays, and no other
- * member is connected or can read the version, only prints a note.
- *
- * @throws InstarError BundleUnavailable if no member makes progress with a bundle for `patienceMs`, ProposalConflict for a fork
+ * Waits until other members have the bundles of a published version, so that the code stays available without the local peer. If the local
+ * peer keeps running, and no other member is connected or can read the version, only prints a note.
+ * @throws InstarError BundleUnavailable if no member makes progress with a bundle for `idleTimeoutMs`, ProposalConflict for a fork
  */
 export function handOver(
   descriptor: Descriptor,
@@ -221,12 +227,12 @@ export function handOver(
   const isStaying = options.isVisitor !== true
   const operation = async (client: ControlClient): Promise<void> => {
     const holders = new Set<string>()
-    // A member that reads only the outline of a version does not know its bundles (§16).
+    // Do not wait for members whose Instar is too old. They read only the outline of the descriptor, which names no bundles (§16).
     if (isStaying && (await areLiveMembersTooOld(client, descriptor.runtime))) {
       noteOnlyCopy(version, 'the live ones need a newer Instar', io)
       return
     }
-    // Members that have the other side of a fork never fetch this code.
+    // Stop waiting if the version is forked, because members that have the other side of the fork never fetch this code.
     const assertWanted = async (): Promise<void> => assertNotForked(await client.status())
     for (const bundle of new Set(bundlesOfVersion(descriptor))) {
       if (!(await client.bundle(bundle)).complete) continue
@@ -253,11 +259,11 @@ export function handOver(
   return instar === undefined ? attempt() : acrossRestarts(attempt, io)
 }
 
-/** Whether other members are live, but none of them can run this range of releases. */
+/** Whether other members are live, but none of them runs a release of Instar within the range `runtime`. */
 async function areLiveMembersTooOld(client: ControlClient, runtime: string): Promise<boolean> {
   const listLive = (peers: PeerStatus['peers']) => peers.filter(each => each.admitted && each.reachable)
   const isTooOld = ({ instar }: { instar: string }): boolean => !canRun(runtime, instar)
-  // The few peers in the status usually decide it. The list of all peers can have megabytes.
+  // Check the short peer list in the status first. It usually gives the result, and the complete list can have megabytes.
   if (!listLive((await client.status()).peers).every(isTooOld)) return false
   const live = listLive(await client.peers())
   return live.length > 0 && live.every(isTooOld)
@@ -339,7 +345,7 @@ function upperFirst(text: string): string {
   return text.slice(0, 1).toUpperCase() + text.slice(1)
 }
 
-/** Lets the peer catch up, and returns what it trusts once the proposals of `--after` are published. */
+/** Syncs the local peer with its neighbours, and returns its trust state as it will be once the proposals of `--after` are published. */
 export function readNewestTrust(
   options: PeerOptions & { readonly after?: readonly string[] },
   io: Io
@@ -390,7 +396,7 @@ async function awaitStatus(options: PeerOptions, io: Io, isMet: (status: PeerSta
 
 const lookEveryMs = 250
 
-/** Waits up to `waitMs` until all neighbours have the documents of `state`. Then names the members that have not confirmed them. */
+/** Waits up to `waitMs` until all neighbours have the documents of `state`. Then prints the members that have not confirmed receiving them. */
 export async function reportReach(
   proposals: readonly Proposal[],
   state: TrustState,
@@ -398,7 +404,7 @@ export async function reportReach(
   options: PeerOptions,
   io: Io
 ): Promise<void> {
-  // Absent members are normal, so they cause no wait and no failure.
+  // Offline members are normal, so the command waits only for connected neighbours, and does not fail.
   const neighbours = await pollNeighbours(state, { ...options, timeout: waitMs }, io)
   const reached = new Set(neighbours.filter(each => isNeighbourUpToDate(each, state)).map(each => each.peer))
   const { peers } = await withPeer(options, io, client => client.wholeStatus())
@@ -420,7 +426,7 @@ export async function reportReach(
   ])
 }
 
-/** Says what a member does until it has a proposal's document. */
+/** Describes the consequences for a member that has not yet received a proposal's document, such as a halt. */
 function consequencesOf(proposal: Proposal): string[] {
   if (proposal.kind === 'admission')
     return ['Until a member has it, that member still accepts the same peers and tokens as before.']
@@ -432,11 +438,11 @@ function consequencesOf(proposal: Proposal): string[] {
   )
 }
 
-/** Returns the last answers of the neighbours, as soon as all are up to date or `--timeout` has passed. */
+/** Polls the neighbours' document versions until all are up to date or `--timeout` has passed. Returns the last responses. */
 async function pollNeighbours(state: TrustState, options: PeerOptions, io: Io): Promise<readonly NeighbourHeads[]> {
   let neighbours: readonly NeighbourHeads[] = []
   await withPeer(options, io, async client => {
-    // These neighbours count as unconfirmed if the first round of questions never ends.
+    // Start with the connected peers, so that they count as unconfirmed if the first poll times out.
     const { peers } = await client.status()
     neighbours = peers.filter(each => each.connected).map(({ peer }) => ({ peer }))
     for (;;) {

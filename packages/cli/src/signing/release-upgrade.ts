@@ -65,7 +65,8 @@ export async function releaseUpgrade(
   }
   assertPublishable(log, view.status, options)
 
-  // The code must outlive this command before it is signed. A copy beside the proposal takes long, so the peer keeps it where possible.
+  // The code must be stored durably before it is signed. Copying a program's files beside the proposal is slow, so they are uploaded
+  // directly to the local peer where possible.
   const { state } = view.trust.trusted
   const signers = await availableSigners(built.proposal, state, options.keystore)
   const isDirect = options.isVisitor !== true && signers.length >= thresholdOf(state, 'targets')
@@ -81,13 +82,14 @@ export async function releaseUpgrade(
       await withPeer(options, io, client => uploadProgramFiles(client, files), 'endless')
     finished = await signAndHandOver(built, out, options, io)
   } catch (thrown) {
-    // With the copy, the author can continue with `instar proposal`. The first error is more useful than one of the copy.
+    // Copy the program's files beside the proposal after all, so that the author can continue with `instar proposal`. If the copy fails
+    // too, report the original error.
     if (isDirect) await writePrograms(out, built).catch(() => undefined)
     if (!isConfirmed) io.line(`Saved the unsigned proposal and its code in ${folder}. You may delete these files.`)
     throw thrown
   }
-  // The files of a program would fill the folder release by release. Modules stay for `instar peer add-bundle`, because only the same
-  // release of Instar can build them again.
+  // Delete the files of programs, which would fill the folder with each release. Built modules stay for `instar peer add-bundle`, because
+  // only the same release of Instar can build them again.
   for (const { bundle: id } of [instar, ...descriptor.classes.map(each => each.program)].flatMap(filesOfProgram))
     await rm(join(out, 'bundles', id), { recursive: true, force: true })
   const stamped = () => awaitTimestamp(finished, options, options.timeout, io)
@@ -103,12 +105,12 @@ async function signAndHandOver(built: BuiltUpgrade, out: string, options: Opened
   const { isComplete } = await import('@instar/signer')
   const { descriptor, log } = built
   const { version, instar } = descriptor
-  // The build and the question take time, in which a version can fail or another author can publish.
+  // Check the network again: during the build and the confirmation prompt, a version may have failed, or another author may have published.
   const trusted = await withPeer(options, io, async client => {
     await client.catchUp()
     const status = await client.wholeStatus()
     assertNotForked(status)
-    // An update of Instar does not wait behind the versions of the service.
+    // An update of Instar skips these checks, because it does not wait for pending versions of the service.
     if (instar === undefined) {
       assertNotBlocked(log, status)
       await assertCodeIsHeld(log, status, client)
@@ -153,7 +155,7 @@ async function showPlan(
   const plan = await planUpgrade({ descriptor, manifests: bundles.map(each => each.manifest) }, basis)
   const out = resolve(io.cwd, options.out)
   const failures = await describeFailedChecks(descriptor, out, io.cwd)
-  // A patch needs no check, and a program cannot have one. So the plan does not ask for these.
+  // A patch needs no `instar upgrade check`, and a program cannot have one. So the plan omits the hint about a missing check for both.
   const classes = descriptor.classes.filter(
     each => each.program === undefined && !(each.compatible && isOnSameState(each))
   )
@@ -175,7 +177,7 @@ async function showPlan(
 }
 
 /**
- * Checks that the new version does not follow one whose code is lost, for example because its release from a build server was cancelled.
+ * Checks that the new version does not follow one whose code is lost, for example because its release from CI was cancelled.
  *
  * @param log all versions, with the new one as the last
  * @throws InstarError BadInput

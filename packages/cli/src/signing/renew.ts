@@ -11,15 +11,14 @@ import { admitteesTable, isRenewed, issueToPeers, membersWith, type Admittee } f
 import { readNewestTrust, submitDocuments } from './publish-proposals.js'
 import { signAndPublish, type SignAndPublishOptions } from './sign-and-publish.js'
 
-/** The documents that people sign, in the order in which they are renewed. */
+/** The roles whose trust documents people sign by hand, unlike the snapshot and timestamp. They are renewed in this order. */
 export const renewedRoles = ['root', 'targets', 'halt', 'admission'] as const
 export type RenewedRole = (typeof renewedRoles)[number]
 
 /**
- * Renews the timestamp, and all documents, tokens and memberships that would otherwise be due within a year. It signs what the keystore
- * can sign, and names the rest.
- *
- * @throws InstarError KeyNotAuthorized if the keystore can renew nothing, SignaturesNeeded if something is left
+ * Renews the timestamp, and all documents, tokens and memberships that would otherwise need renewal within a year. It signs those that the
+ * keystore has keys for, and lists the others.
+ * @throws InstarError KeyNotAuthorized if the keystore can renew nothing, SignaturesNeeded if other keys must still sign a renewal
  */
 export async function renewEverything(given: SignAndPublishOptions, io: Io): Promise<void> {
   const options = await withKeystore(given, io)
@@ -46,7 +45,8 @@ export async function renewEverything(given: SignAndPublishOptions, io: Io): Pro
       left.push(`the ${role} document`)
     })
   }
-  // A job with only the online keys has done its part. It must not fail for the year before the status asks for the rest.
+  // A scheduled job with only the online keys can renew only the timestamp. It succeeds until the status reports another item as due.
+  // Otherwise it would fail for a whole year.
   const isOnlineJob = keystore.keys.every(({ role }) => role === 'snapshot' || role === 'timestamp') && hasOnlineKeys
   if (isOnlineJob && !status.expiries.some(({ kind, isDue }) => isDue && kind !== 'timestamp')) return
   if (left.length > 0 && options.dryRun !== true)
@@ -62,7 +62,7 @@ function needsRenewal(role: RenewedRole, trusted: TrustState, nowMs: number): bo
   )
 }
 
-/** Leaves out tokens that are short-lived or have expired, because they may be meant to end. */
+/** Returns the tokens that are due for renewal, with a later expiry. Omits short-lived and expired tokens, because their expiry may be intended. */
 function renewedTokens({ admission }: TrustState, nowMs: number) {
   return [...(admission?.model.tokens.values() ?? [])]
     .filter(({ expires, lifeMs }) => lifeMs === undefined && nowMs < Date.parse(expires) && isRenewed(expires, nowMs))

@@ -22,9 +22,9 @@ import { publishProposals, readNewestTrust, reportReach } from './publish-propos
 import { addSignatures, availableSigners, assertSigned } from './sign-proposal.js'
 
 export interface SignAndPublishOptions extends OfferOptions, SigningOptions, SpreadingOptions {
-  /** Runs when the proposal is in its file, before it is published. */
+  /** Called after the proposal is saved to its file, and before it is published. */
   readonly onSaved?: () => void
-  /** With `wait: 0`, how long to wait for the neighbours all the same. The command then waits for no timestamp. */
+  /** How long to wait for the neighbours to receive the change, even with `wait: 0`. The command then does not wait for a new timestamp. */
   readonly reachMs?: number
 }
 
@@ -147,7 +147,10 @@ export function addAdmissionOptions(command: Command, out: string): Command {
 
 type Order = Omit<HaltInit, 'nowMs'>
 
-/** Proposes a halt or a resume, and says which other versions it concerns. A halt also stops the waiting promotions of its version. */
+/**
+ * Returns a factory for a proposal that halts or resumes a version, and prints which other versions are affected. A halt also stops pending
+ * promotions of that version to other channels.
+ */
 export function proposeOrder(given: Order, options: PeerOptions, io: Io): MakeProposal {
   let all: readonly Order[] | undefined
   return async init => {

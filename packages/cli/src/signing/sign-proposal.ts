@@ -80,7 +80,7 @@ export async function signProposalFile(file: string, options: SignProposalOption
   await assertSigned(signed, trusted)
 }
 
-/** Ends a command whose proposal cannot be published yet. @throws SignaturesNeeded */
+/** Throws if a proposal does not have enough signatures to be published yet. @throws SignaturesNeeded */
 export async function assertSigned(proposal: Proposal, trusted: TrustState): Promise<void> {
   if ((await import('@instar/signer')).isComplete(proposal, trusted)) return
   throw new SignaturesNeeded(
@@ -101,7 +101,7 @@ async function assertInstallable(
   const [{ log }, status] = await withPeer(options, io, client =>
     Promise.all([readAnyTrust(client, io.now()), client.wholeStatus()])
   )
-  // Signing itself refuses a descriptor that does not follow the newest version.
+  // Only a descriptor that follows the newest version needs this check, because the signing step refuses any other descriptor.
   if (descriptor.version === log.length + 1 && descriptor.previous === log.at(-1)?.chainId)
     assertNotBlocked(appendVersion(log, descriptor), status)
   const folder = join(dirname(path), 'bundles')
@@ -109,7 +109,7 @@ async function assertInstallable(
   for (const id of newBundlesOf(descriptor, log, folder)) await verifyNamedBundle(id, join(folder, id))
 }
 
-/** Says how many signatures a proposal still needs, and which keys can give them. */
+/** Describes how many signatures a proposal still needs, and which keys can give them. */
 export async function missingSignatures(proposal: Proposal, trusted: TrustState): Promise<string> {
   const { quorumsOf } = await import('@instar/signer')
   return quorumsOf(proposal, trusted)

@@ -18,9 +18,9 @@ export interface TicketOptions {
   readonly ticket?: string
 }
 
-/** Only {@link maybeVisit} sets this option. `ticket` cannot stand for it, because other commands give `--ticket` another meaning. */
+/** Only {@link maybeVisit} sets `isVisitor`. Code cannot test `ticket` instead, because other commands give `--ticket` another meaning. */
 export interface VisitOptions {
-  /** The command works with a temporary peer, whose documents and bundles end with the command. */
+  /** Set if the command runs with a temporary peer (a visitor), whose documents and bundles are deleted when the command ends. */
   readonly isVisitor?: true
 }
 
@@ -65,11 +65,12 @@ export async function maybeVisit<Options extends KeystoreOptions & TicketOptions
     })
     try {
       await peer.start()
-      // A private network shows its members only to a visitor with a pass.
+      // A private network reveals its members only to a visitor with a pass, which an author's key signs. So for such a network, wait only
+      // for its trust documents.
       const trusted = await awaitMember(options, io, isPrivateNetwork)
       const opened = await withKeystore(options, io)
       pass = await passFor(peer.peerId, trusted, opened.keystore)
-      // Members send the descriptors of a program only now that the visitor has a pass.
+      // Sync again, because members send the descriptors of a program only after the visitor has a pass.
       await withPeer(options, io, client => client.catchUp())
       if (isPrivateNetwork(trusted)) await awaitMember(options, io)
       await operation(opened)
@@ -82,7 +83,7 @@ export async function maybeVisit<Options extends KeystoreOptions & TicketOptions
   }
 }
 
-/** Waits until a member is connected, or until the documents that have arrived are enough. */
+/** Waits until a member is connected, or until `isEnough` accepts the trust documents received so far. Returns the trust state. */
 async function awaitMember(
   options: PeerOptions,
   io: Io,

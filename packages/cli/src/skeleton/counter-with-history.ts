@@ -1,7 +1,8 @@
-// Version 2: the counter also stores each amount with a note. Version 1 cannot hold a history, so no change of a type can serve both.
+// Version 2: the counter also stores each amount with a note. Version 1 cannot hold a history, so a description of changed types is not
+// enough to serve both versions.
 //
-// So this upgrade is a *twin*: each peer keeps one complete state per version. After each command of one version, Instar
-// calls a *shadow method* named `$<command>`. This method makes the same change in the other version's state.
+// So this upgrade is a *twin*: each peer keeps one complete state per version. After each command of one version, Instar calls a *shadow
+// method* named `$<command>`. This method makes the same change in the other version's state.
 import {
   callsOf,
   command,

@@ -11,7 +11,7 @@ export default defineUpgrade({
   changes: [
     change(V1.Task, V2.Task, {
       renamed: { title: 'summary' },
-      // Each function returns only the fields that it computes.
+      // `up` converts an old task to a new one, and `down` does the reverse. Each returns only the fields that it computes.
       up: ({ done }) => ({ state: done ? 'done' : 'open' }),
       down: ({ state }) => ({ done: state === 'done' })
     })

@@ -1,4 +1,4 @@
-// Version 2 is a copy of version 1 with another type of a task. It knows nothing about old callers or old data.
+// Version 2 is a copy of version 1 with a changed `Task` type. It needs no code for old callers or old data.
 import { command, defineClass, defineContract, query, type ObjectContext } from '@instar/simulator-runtime'
 import * as z from 'zod'
 

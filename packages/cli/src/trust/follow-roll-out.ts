@@ -33,14 +33,14 @@ import { RollOutProgress } from '../output/roll-out-progress.js'
 import { lastLines } from '../output/why-text.js'
 import { createRollOutWatch } from './roll-out-watch.js'
 
-/** Waits before the next look at the status. The pause grows with the number of peers. */
+/** Waits before the next poll of the peer's status. The delay grows with the number of peers. */
 export function pauseAfter(status: PeerStatus): Promise<void> {
   return setTimeout(300 + status.peers.length)
 }
 
 /**
- * Prints the progress of the log's last version until all live peers have committed it, or wait for their operators' consent.
- *
+ * Prints the roll-out progress of the newest version in `log`. Returns when each live peer has committed that version, or waits for its
+ * operator's consent.
  * @throws CheckFailed with the peer, its error and the next command, if the roll-out cannot finish
  */
 export async function followRollOut(log: VersionLog, options: PeerOptions, io: Io): Promise<void> {
@@ -85,7 +85,7 @@ async function awaitEnd(log: VersionLog, progress: RollOutProgress, options: Pee
       ])
       throw new CheckFailed(`${error}. ${next}`)
     }
-    // Only a visitor can see no live peer at all.
+    // A member always sees itself as live. So this happens only if the command uses a temporary peer that is not a member.
     if (!allMembersOf(status).some(each => each.reachable))
       throw new InstarError('Unreachable', `No member responds any more: see instar status ${version} at one of them.`)
     if (tally.end !== undefined && obstacle === undefined) {
@@ -111,14 +111,14 @@ async function awaitEnd(log: VersionLog, progress: RollOutProgress, options: Pee
   }
 }
 
-/** How far a roll-out has come at the peers that take part in it. */
+/** The progress of a roll-out, counted over the peers that take part in it. */
 export interface Tally {
   readonly shown: RollOut
   readonly committed: number
   readonly peers: number
   /** Set if the version is stopped at all peers. */
   readonly stop?: Obstacle
-  /** Set once all of these peers have committed. */
+  /** The final summary. It is set once no participating peer is left to wait for. */
   readonly end?: {
     readonly words: string
     readonly silent?: number
@@ -170,7 +170,7 @@ function describeLeftBehind(members: readonly PeerProgress[], version: number): 
   )
 }
 
-/** A peer that has not opted in to updates of Instar counts as stopped, and takes no part. */
+/** Counts the progress of an update of Instar itself. A peer that has not opted in to updates has the state `stopped`, and is left out. */
 function updateTally(rollOut: RollOut, asking: readonly string[]): Tally {
   const { version, outcome, summary, states } = rollOut
   const peers = rollOut.peers.filter(each => each.state !== 'stopped')
@@ -193,7 +193,7 @@ function untestedNote(untested: number, peers: number): string {
   return ` ${where} call has tested it yet, or too few for a verdict, so ${who} keep monitoring its health.`
 }
 
-/** Says what was tested at the peers that have committed new code with the log's last version. */
+/** Summarises which tests ran at the peers that have committed new code with the newest version in `log`. */
 function coverageAt(log: VersionLog, peers: readonly PeerProgress[], options: PeerOptions, io: Io) {
   const version = log.length
   const changed = entryOf(log, version).descriptor.classes.flatMap(each =>
@@ -205,7 +205,10 @@ function coverageAt(log: VersionLog, peers: readonly PeerProgress[], options: Pe
 
 const differingPeersMax = 5
 
-/** Returns a sentence for each thing that the peers' replays have named. It has the routes if that peer shares its output. */
+/**
+ * Returns a sentence for each distinct difference that peers found when they replayed requests against the new version. The sentence names
+ * the routes if that peer shares its output.
+ */
 async function differencesAt(peers: readonly PeerProgress[], version: number, options: PeerOptions, io: Io) {
   const found = peers.flatMap(({ peer, differences }) =>
     differences?.version === version ? { peer, ...differences } : []
@@ -219,13 +222,16 @@ async function differencesAt(peers: readonly PeerProgress[], version: number, op
   )
 }
 
-/** Returns the explanation of a peer, with the output that it shares. */
+/** Fetches a peer's explanation (as for `instar why`), with the output that the peer shares. Returns undefined if the request fails. */
 function askPeer(peer: string | undefined, options: PeerOptions, io: Io): Promise<Why | undefined> {
-  // The result of the roll-out must be reported even if this question fails.
+  // The result of the roll-out must be reported even if this request fails.
   return withPeer(options, io, client => client.why(peer)).catch(() => undefined)
 }
 
-/** Another peer announces only the kind of its failure. Puts in the whole error if that peer shares it, or says where to read it. */
+/**
+ * Adds a failed peer's full error to a blocker, because announcements carry only the kind of a failure. If the peer does not share its
+ * output, adds a hint on where to read the error.
+ */
 function withWholeError(obstacle: Obstacle, why: Why | undefined): Obstacle {
   const { trouble, peer = '', next } = obstacle
   if (trouble === undefined || why?.self === true) return obstacle

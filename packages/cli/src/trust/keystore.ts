@@ -39,7 +39,7 @@ export async function maybeOpenKeystore(options: KeystoreOptions, io: Io): Promi
   return options.keys === keysDefault && !isFolder(resolve(io.cwd, keysDefault)) ? undefined : openKeystore(options, io)
 }
 
-/** Keeps the default keystore out of Git, because it often lies in the folder of a project. */
+/** Writes a `.gitignore` into the keystore if it has the default location, which is often inside a project's repository. */
 export async function maybeHideFromGit(keys: string, io: Io): Promise<void> {
   if (keys === keysDefault) await writeFile(resolve(io.cwd, keys, '.gitignore'), '*\n')
 }
@@ -50,7 +50,10 @@ export interface OpenKeys {
   readonly keystore: Keystore
 }
 
-/** Opens the keystore before the slow build, and only once, so that the user types the passphrase once. */
+/**
+ * Returns the options with the opened keystore. Call it before the slow build, so that later steps reuse the keystore and the user types
+ * the passphrase only once.
+ */
 export async function withKeystore<Options extends KeystoreOptions>(
   options: Options,
   io: Io
@@ -164,7 +167,7 @@ export function assertClassIsKnown(className: string, log: VersionLog): void {
   throw new InstarError('BadInput', `The network has no class ${className}. Its classes are ${known.join(', ')}.`)
 }
 
-/** Returns the signers of those keys that the keystore can sign with. */
+/** Returns a signer for each of the given key ids that the keystore can sign with. */
 export function signersAmong(keyIds: readonly string[], { keys }: Keystore): Signer[] {
   return keys.flatMap(({ key, signer }) => (signer !== undefined && keyIds.includes(key.keyId) ? [signer] : []))
 }

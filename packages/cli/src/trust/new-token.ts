@@ -1,7 +1,7 @@
 import { InstarError, toIsoTime, tokenLifeMs, tokenNamePattern, type Token } from '@instar/core'
 import { createTokenSecret, tokenKeyOf } from '@instar/node/control'
 
-/** Creates a secret, and the token that the admission document lists for it. @throws InstarError BadInput */
+/** Creates a client token: a new secret, and the entry that the admission document lists for that secret. @throws InstarError BadInput */
 export function createToken(
   terms: Omit<Token, 'key' | 'expires'>,
   nowMs: number,
@@ -12,7 +12,7 @@ export function createToken(
   return { token: withLife({ ...terms, key: tokenKeyOf(secret) }, nowMs, lifeMs), secret }
 }
 
-/** Makes a token valid for `lifeMs` from now. By default, the token gets the same life as before. */
+/** Returns the token with an expiry of `lifeMs` from now. By default, the token keeps its previous lifetime. */
 export function withLife(
   { lifeMs: before, ...token }: Omit<Token, 'expires'>,
   nowMs: number,
@@ -23,7 +23,10 @@ export function withLife(
   return { ...token, expires: toIsoTime(nowMs + lifeMs), ...(lifeMs < tokenLifeMs && { lifeMs }) }
 }
 
-/** Keeps an invalid name out of its error message, because the user may have typed the secret in its place. @throws InstarError BadInput */
+/**
+ * Checks that a token name is valid. The error message omits the name, because the user may have typed the secret there by mistake.
+ * @throws InstarError BadInput
+ */
 export function assertTokenName(name: string): void {
   if (!tokenNamePattern.test(name))
     throw new InstarError(

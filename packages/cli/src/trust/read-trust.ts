@@ -34,7 +34,7 @@ interface ReadUpgrade {
 }
 
 /**
- * Reads and verifies a peer's trust documents. The result may list no versions, because a key rotation can invalidate the document that
+ * Fetches and verifies a peer's trust documents. The result may list no versions, because a key rotation can invalidate the document that
  * lists them (`targets`).
  */
 export async function readTrustState(client: ControlClient): Promise<TrustState> {
@@ -44,14 +44,17 @@ export async function readTrustState(client: ControlClient): Promise<TrustState>
   return restoreTrust(network, [...documents, ...descriptors])
 }
 
-/** Adds the excluded peers that a status leaves out if there are many. The result may then include gone members that have returned. */
+/**
+ * Completes the list of excluded peers, which a status truncates if it is long. The complete list comes from the trust documents, so it may
+ * include members that were declared gone and have since returned.
+ */
 export async function withAllExcluded(status: PeerStatus, client: ControlClient): Promise<PeerStatus> {
   if (status.admission.excludedCounts === undefined) return status
   const { excluded } = (await import('@instar/signer')).admissionOf(await readTrustState(client))
   return { ...status, admission: { ...status.admission, excluded: [...excluded.values()] } }
 }
 
-/** Reads the trust documents and all versions of a peer. @throws InstarError NotTrusted if the peer knows no complete version */
+/** Fetches and verifies the trust documents and all versions of a peer. @throws InstarError NotTrusted if the peer knows no complete version */
 export async function readTrust(client: ControlClient, nowMs: number): Promise<ReadTrust> {
   const trust = await readAnyTrust(client, nowMs)
   if (trust.upgrades.length > 0) return trust

@@ -1,12 +1,16 @@
 import type { PeerStatus, RollOut } from '@instar/node/control'
 import type { ControlClient } from '../control/control-client.js'
 
-/** The lists are kept for a minute among 10,000 members. Up to 60 members, this time is shorter than the pause between two looks. */
+/**
+ * How long the member lists are cached, per member. With 10,000 members, that is a minute. Below 60 members, the cache expires before the
+ * next poll.
+ */
 const keepMsPerPeer = 6
 
 /**
- * Returns a function that fetches a roll-out and the status, both with all members. These lists have megabytes in a large network. So for a
- * while, the function fetches only the roll-out's counts, and repeats the last status. A new failure or outcome ends that time.
+ * Returns a function that fetches a roll-out and the peer's status, both with lists of all members. In a large network, these lists have
+ * megabytes. So the function caches the status for a while, and fetches only the roll-out's counts. A new failure or outcome invalidates
+ * the cache.
  */
 export function createRollOutWatch(version: number, now: () => number = () => performance.now()) {
   let last: { readonly status: PeerStatus; readonly news: string; readonly untilMs: number } | undefined
@@ -16,9 +20,9 @@ export function createRollOutWatch(version: number, now: () => number = () => pe
       const rollOut = await client.rollOut(version, 1)
       if (toNews(rollOut) === last.news) return { rollOut, status: last.status, hasLists: false }
     }
-    // The status comes second, so that it has each failure that the roll-out has counted.
+    // Fetch the status after the roll-out, so that the status includes every failure that the roll-out has counted.
     const [rollOut, status] = [await client.rollOut(version), await client.wholeStatus()]
-    // A peer of Instar 0.4.0 sends no counts of its waves.
+    // Do not cache for a peer of Instar 0.4.0, because it sends no counts of its waves.
     last = rollOut.waves && { status, news: toNews(rollOut), untilMs: now() + keepMsPerPeer * status.peers.length }
     return { rollOut, status, hasLists: true }
   }

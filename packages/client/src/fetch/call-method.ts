@@ -9,14 +9,14 @@ interface Call {
   readonly args: readonly unknown[]
 }
 
-/** Calls a method, and retries it until the deadline. All attempts of a command or flow have one Idempotency-Key. @throws CallError */
+/** Calls a method, and retries it until the deadline. All attempts of a command or flow send the same Idempotency-Key. @throws CallError */
 export async function callMethod(transport: Transport, call: Call, timeoutMs = 60_000): Promise<unknown> {
   const request = toRequest(call)
   const hasEffects = call.method.kind !== 'query'
   const headers: Record<string, string> = { ...request.headers }
   if (hasEffects) headers['idempotency-key'] = createKey()
   const signal = AbortSignal.timeout(timeoutMs)
-  // Unlike the monotonic clock, the wall clock advances while a laptop sleeps.
+  // Use the wall clock, because the monotonic clock stops while a laptop sleeps.
   const startMs = Date.now()
   let mayHaveRun = false
   for (let failures = 0; ; failures++) {
@@ -26,7 +26,7 @@ export async function callMethod(transport: Transport, call: Call, timeoutMs = 6
       return parseTaggedJson(await response.text())
     } catch (thrown) {
       const error = signal.aborted ? timedOut(call, timeoutMs) : transport.toCallError(thrown)
-      // The peer stores `Failed`, so that error describes all attempts.
+      // The peer stores a `Failed` result and returns it to every retry. So this error is the outcome of all attempts.
       if (error.code === 'Failed') throw error
       mayHaveRun ||= hasEffects && error.detail.executed === 'unknown'
       const pauseMs = backoffMs(failures, error)
@@ -37,7 +37,7 @@ export async function callMethod(transport: Transport, call: Call, timeoutMs = 6
   }
 }
 
-/** Returns the request for the method's own route. @throws CallError InvalidInput */
+/** Builds the HTTP request for a call, at the URL path of its method. @throws CallError InvalidInput */
 export function toRequest(call: Call): Omit<PeerRequest, 'signal'> {
   const route = encodeOrRefuse(call.name, () => toRoute(call))
   return { ...route, headers: { 'instar-method': encodeURIComponent(call.name) } }
@@ -47,7 +47,7 @@ function toRoute({ name, method: { http }, args }: Call): Pick<PeerRequest, 'ver
   if (http === undefined) return { verb: 'POST', path: `/${encodeURIComponent(name)}`, body: toTaggedJson(args) }
   const { body, ...parameters } = (args[0] ?? {}) as Record<string, unknown>
   const { verb, url } = toHttpRequest(http, parameters)
-  // `fetch` would resolve these segments, and send the request to another path.
+  // `fetch` would resolve the segments "." and "..", and send the request to another path.
   if (/\/\.\.?($|[/?])/.test(url)) throw new TypeError('a path parameter cannot be "." or ".."')
   return { verb, path: url, body: body === undefined ? null : toTaggedJson(body) }
 }
@@ -55,11 +55,12 @@ function toRoute({ name, method: { http }, args }: Call): Pick<PeerRequest, 'ver
 function mayRetry({ code, detail }: CallError): boolean {
   // In a burst of commands, the peer can evict a session before its command has begun.
   if (code === 'SessionLost') return detail.executed === 'no'
-  // `Upgrading` has a reason if committed code has failed. Each attempt would repeat the command's outside effects.
+  // `Upgrading` has a `reason` if the code of a committed version has failed. Do not retry then, because each attempt would repeat the
+  // command's external side effects.
   return isRetryable(code) && (code !== 'Upgrading' || detail.reason === undefined)
 }
 
-/** A page without TLS has no `crypto.randomUUID`. */
+/** Creates a random key. It avoids `crypto.randomUUID`, which a page without TLS does not have. */
 function createKey(): string {
   return Array.from(crypto.getRandomValues(new Uint8Array(16)), byte => byte.toString(16).padStart(2, '0')).join('')
 }

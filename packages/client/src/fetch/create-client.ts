@@ -12,7 +12,8 @@ import { watchQuery } from './watch-query.js'
  * @throws TypeError if the client needs `url` or `version`
  */
 export function createClient<C extends Contract>(contract: C, options: FetchClientOptions = {}): ClientOf<C> {
-  // A watched query sees the cookies with which its stream was opened. So a login or a logout needs a new stream.
+  // A watched query sees the cookies from the time when its stream was opened. So reconnect when a response sets cookies, such as after a
+  // login or logout.
   const transport: Transport = new Transport(contract, options, () => stream.reconnect())
   const stream = new SharedStream(transport, options)
   const methods = Object.entries(contract.methods).map(([name, method]) => {

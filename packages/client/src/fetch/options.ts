@@ -4,15 +4,18 @@ import type { CallError } from '@instar/core'
 export interface FetchClientOptions {
   /** The address of a peer's HTTP listener. It may have a path. Default: the origin of the page. */
   readonly url?: string | URL | undefined
-  /** A version that has the contract. Default: the peer finds it by the contract's methods and types. */
+  /** The version whose contract the client uses. Default: the peer finds the version by comparing the contract's methods and types. */
   readonly version?: number | undefined
   /** The secret of a token from `instar service token create`. */
   readonly token?: string | undefined
   /** The deadline of a call, including its retries. Default: 60,000. */
   readonly timeoutMs?: number | undefined
-  /** Keeps the watches of a hidden tab open. Use it only with HTTP/2, because six such tabs take all connections of HTTP/1.1. */
+  /**
+   * Keeps watches open while the browser tab is hidden. Use it only with HTTP/2: with HTTP/1.1, six such tabs use up the browser's
+   * connections to the origin.
+   */
   readonly watchWhileHidden?: boolean | undefined
-  /** Gets the error each time the watches must reconnect, and `undefined` when they all work again. */
+  /** Called with the error each time the watches must reconnect, and with `undefined` when they all work again. */
   readonly onConnectionChange?: ((error: CallError | undefined) => void) | undefined
   /** Replaces the global `fetch`, for example to add headers. */
   readonly fetch?: ((url: string, init: RequestInit) => Promise<Response>) | undefined

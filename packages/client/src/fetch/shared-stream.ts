@@ -1,5 +1,5 @@
-// Over HTTP/1.1, all tabs of a browser share six connections to an origin. So all watches of a client share one event stream, and a
-// hidden tab has none. The request lists the watches. When that list changes, the client opens a new stream, so the peer keeps no state
+// Over HTTP/1.1, all tabs of a browser share six connections to an origin. So all watches of a client share one event stream, and a hidden
+// tab closes its stream. The request lists the watches. When that list changes, the client opens a new stream, so the peer keeps no state
 // for it between requests.
 
 import { CallError, isRetryable } from '@instar/core'
@@ -14,13 +14,13 @@ export interface Watch extends WatchedQuery {
   lastEventId: string | undefined
   /** The newest result, as tagged JSON. */
   data?: string
-  /** Stays set until the iterator yields a result. */
+  /** Whether the state has gone back since the last result. The flag stays set until the iterator yields a result. */
   isReset: boolean
   error?: CallError
   wake?: () => void
 }
 
-/** The peer sends a heartbeat every 15 seconds. */
+/** How long a stream may deliver no data before it counts as broken. The peer sends a heartbeat every 15 seconds. */
 const silenceMsMax = 40_000
 
 const browser = globalThis as Partial<EventTarget> & { document?: EventTarget & { readonly hidden: boolean } }
@@ -36,14 +36,14 @@ export class SharedStream {
   #nextAttempt: ReturnType<typeof setTimeout> | undefined
   #failures = 0
 
-  /** @param ownRequest makes this the stream of a single watch, at the route of its query */
+  /** @param ownRequest the request for one query's URL path. If it is given, the stream serves only that watch. */
   constructor(transport: Transport, options: FetchClientOptions, ownRequest?: Omit<PeerRequest, 'signal'>) {
     this.#ownRequest = ownRequest
     this.#transport = transport
     this.#options = options
   }
 
-  /** @throws CallError Busy */
+  /** Adds a watch, and reconnects to include it. @throws CallError Busy */
   add(watch: Watch): void {
     if (this.#watches.size >= watchesPerStreamMax)
       throw new CallError('Busy', { message: `A client can have ${watchesPerStreamMax} watches: close some first.` })
@@ -51,18 +51,21 @@ export class SharedStream {
     this.reconnect()
   }
 
-  /** Holds problems back during a call. If the call replaces a session, the old cookie can fail before the new one arrives. */
+  /**
+   * Tracks a running call, so that `Failed` errors of watches wait until it ends. If the call replaces a login session, a watch can fail
+   * with the old cookie before the new one arrives.
+   */
   track<T>(call: Promise<T>): Promise<T> {
     this.#calls.add(call)
     return call.finally(() => this.#calls.delete(call))
   }
 
-  /** Idempotent. */
+  /** Removes a watch, and reconnects without it. This method is idempotent. */
   delete(watch: Watch): void {
     if (this.#watches.delete(watch)) this.reconnect()
   }
 
-  /** Closes the stream, and opens a new one if it is needed. Several calls in one task cause one request. */
+  /** Closes the stream, and opens a new one if it is needed. Several calls in the same task of the event loop cause only one request. */
   readonly reconnect = (): void => {
     const hasWatches = this.#watches.size > 0
     const listen = hasWatches ? 'addEventListener' : 'removeEventListener'
@@ -110,7 +113,7 @@ export class SharedStream {
     }
   }
 
-  /** The name of each event ends with the index of its watch. */
+  /** Creates the handler that passes each server-sent event to its watch. The event's name ends with the index of that watch. */
   #createReceiver(watches: readonly Watch[]): (event: EventSourceMessage) => void {
     const resets = new Set<Watch>()
     const unanswered = new Set(watches)
@@ -136,7 +139,10 @@ export class SharedStream {
     this.#failures = 0
   }
 
-  /** After a temporary error of one watch, the stream serves the others until the next attempt. */
+  /**
+   * Schedules a reconnect after a temporary error, or else ends the failed watches. Until the reconnect, the stream keeps serving the other
+   * watches.
+   */
   #onError(watches: readonly Watch[], error: CallError): void {
     if (isRetryable(error.code) || error.detail.retryAfterMs !== undefined) {
       if (this.#nextAttempt !== undefined) return
@@ -151,7 +157,7 @@ export class SharedStream {
     if (this.#watches.size === 0) this.reconnect()
   }
 
-  /** An exception in the page's function must not look like a broken connection. */
+  /** Calls `onConnectionChange` in a microtask, so that an exception in that callback is not mistaken for a broken connection. */
   #report(error: CallError | undefined): void {
     queueMicrotask(() => this.#options.onConnectionChange?.(error))
   }

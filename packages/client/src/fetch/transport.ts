@@ -12,13 +12,16 @@ export interface PeerRequest {
   readonly signal: AbortSignal
 }
 
-/** Sends the requests of one client, each with the client's contract. */
+/** Sends the HTTP requests of one client. Each request carries the fingerprint of the client's contract. */
 export class Transport {
   readonly #options: FetchClientOptions
   readonly #url: string
   readonly #fingerprint: string
   readonly #onCookies: () => void
-  /** The peer's id for the contract. With it, an open page keeps its contract even if a later one looks the same. */
+  /**
+   * The id that the peer has reported for the contract. Sending it back keeps an open page on this contract, even if a later contract has
+   * the same fingerprint.
+   */
   #contractId: string | undefined
 
   /** @param onCookies runs after a response has set cookies @throws TypeError */
@@ -63,7 +66,7 @@ export class Transport {
     throw this.#toError(response, await response.text())
   }
 
-  /** Converts an error of `fetch` or of a response's body. */
+  /** Converts an error from `fetch`, or from reading a response body, into a `CallError`. */
   toCallError(thrown: unknown): CallError {
     if (thrown instanceof CallError) return thrown
     const message = `The connection to ${this.#url} has failed: ${messageOf(thrown)}`
@@ -93,12 +96,12 @@ export function parseProblem(text: string): CallError | undefined {
     const otherCode = status === 401 || status === 403 ? 'NotAdmitted' : 'InvalidInput'
     return new CallError(isCallErrorCode(code) ? code : otherCode, { ...rest, message })
   } catch {
-    // The caller reports the text as a foreign response.
+    // The text is not a problem object. The caller reports it as a response that did not come from a peer.
     return undefined
   }
 }
 
-/** Returns the pause before the next attempt: exponential backoff of up to five seconds, with jitter. */
+/** Returns the delay before the next attempt: exponential backoff of up to five seconds, with jitter. */
 export function backoffMs(failures: number, { detail: { retryAfterMs = 0 } }: CallError): number {
   return retryAfterMs + Math.min(250 * 2 ** failures, 5000) * (0.5 + Math.random() / 2)
 }

@@ -6,7 +6,7 @@ import { encodeOrRefuse } from './transport.js'
 /**
  * Returns the iterator of one watch. It subscribes at the first `next`, and keeps only the newest result.
  *
- * @param createOwnStream replaces the shared stream if the class offers none
+ * @param createOwnStream creates a stream for this watch alone, which is used if the peer refuses the shared stream with `UnknownMethod`
  */
 export function watchQuery(
   shared: SharedStream,
@@ -28,7 +28,7 @@ export function watchQuery(
 
   async function* iterate(): AsyncGenerator<WatchEvent<unknown>, undefined> {
     if (signal?.aborted === true) return
-    // Each reconnection sends the arguments again, so the caller's later changes must not reach them.
+    // Copy the arguments. Each reconnection sends them again, and the caller may change the originals in the meantime.
     watch.args = encodeOrRefuse(method, () => parseTaggedJson(toTaggedJson(args)) as unknown[])
     stream.add(watch)
     signal?.addEventListener('abort', end)
@@ -53,7 +53,7 @@ export function watchQuery(
 
   const iterator = iterate()
   const finish = iterator.return.bind(iterator)
-  // A generator's own `return` would wait for the next result.
+  // End the watch first, because the generator's built-in `return` would wait for the next result.
   iterator.return = value => {
     end()
     return finish(value)

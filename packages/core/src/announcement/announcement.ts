@@ -38,7 +38,7 @@ const certificateCharactersMax = Math.ceil(certificateBytesMax / 3) * 4
 /** The upper bound of `epoch`, a peer's restart counter. The bound is too high to reach in practice. */
 export const epochMax = 1_000_000_000_000
 
-/** The highest load that a peer announces. */
+/** The upper bound of `load`, the number of calls per second that a peer announces. */
 export const loadMax = 1_000_000
 
 const versionRef = z.object({ version: versionNumber, chainId: chainIdPrefix })
@@ -57,13 +57,19 @@ const waitSchema = z.object({
 const progressSchema = z.object({
   version: versionNumber,
   phase: z.enum(phases),
-  /** Set if the version has failed, although its phase does not say so: the peer still runs it, or keeps trying to start it. */
+  /** Set if the version has failed although its phase is not a failure phase, because the peer still runs it or keeps trying to start it. */
   hasFailed: z.literal(true).optional(),
-  /** Set if a replay or a count has caught the version before its switch. That counts as an inconclusive trial. */
+  /**
+   * Set if the rehearsal found that the version responds much worse (replay) or loses data (count). Other peers treat that like an
+   * inconclusive trial.
+   */
   isCaught: z.literal(true).optional(),
   /** For a failure or an inconclusive result: the id of the newest signed resume order that the peer had applied before the version failed (§1). */
   afterResume: z.string().max(80).optional(),
-  /** For a failure or an inconclusive result: set if the version had already failed at the peer before a signed resume order. The failure then does not count. */
+  /**
+   * For a failure or an inconclusive result: set if the version had already failed at the peer before a signed resume order. Other peers
+   * then ignore the failure.
+   */
   isExcused: z.literal(true).optional()
 })
 
@@ -74,17 +80,20 @@ const pendingSchema = progressSchema.extend({
   code: z.string().max(40).optional().catch(undefined),
   /** Set if the host process keeps crashing on this version, and the version is not committed. See `announcesCrashLoop`. */
   keepsCrashing: z.literal(true).optional(),
-  /** Set if the failure of a committed version is a bad verdict on its calls, and not a crash loop. */
+  /** Set if a committed version has failed because its calls failed the health evaluation, and not because of a crash loop. */
   failsCalls: z.literal(true).optional(),
-  /** Set if the peer cannot go on for a reason of its own, such as a hold or a full disk. Other peers do not wait for it. */
+  /** Set if a local problem, such as an operator's hold or a full disk, blocks the upgrade. Other peers do not wait for this peer. */
   isBlocked: z.literal(true).optional(),
-  /** Set if the count has found a loss. No resume accepts that, so this field outlasts `isCaught`. */
+  /**
+   * Set if the rehearsal found that the version loses data. A resume order clears `isCaught`, but never accepts data loss, so this field
+   * stays set.
+   */
   losesData: z.literal(true).optional(),
   /** Set if the peer has skipped the rehearsal. It is only for display. */
   isUnrehearsed: z.literal(true).optional(),
-  /** The kind of the wait, if it needs a person; see `ProblemCode`. */
+  /** The `ProblemCode` of the wait, if a person must act to end the wait. */
   needs: z.string().max(40).optional(),
-  /** The evidence, if the rehearsal or the trial is inconclusive. */
+  /** Why the rehearsal or the trial is inconclusive, if it is. */
   doubt: z.string().max(300).optional(),
   /** The machine-readable reason why the upgrade is delayed. */
   wait: waitSchema.optional()
@@ -96,7 +105,7 @@ export const updatesMax = 4
 /** An announcement lists at most this many failures of superseded versions. */
 export const pastFailuresMax = 4
 
-/** A member grants at most this many requests at once. Further requests wait until these have ended. */
+/** A member grants at most this many slot requests at once. Further requests wait until earlier ones have ended. */
 export const grantsMax = 16
 /** A peer can be a member of at most this many signed groups. */
 export const groupsPerPeerMax = 16
@@ -105,19 +114,22 @@ const shortHash = z.string().regex(/^[0-9a-f]{1,16}$/)
 
 const slotSchema = z.object({
   /**
-   * All values but `up` count against the limit.
+   * The member's availability. All values except `up` count against the group's limit on unavailable members.
    * - `down`: the member is upgrading, on trial or out of service.
    * - `recovering`: its service is starting, or has not passed its checks for long enough.
-   * - `behind`: for a long time, its program has failed the `caughtUp` check, or has passed and failed its checks by turns.
+   * - `behind`: for a long time, its program has failed the `caughtUp` check, or its checks have been flapping.
    */
   standing: z.enum(['up', 'down', 'recovering', 'behind']),
-  /** For each group of the member, a hash of the members and the limit. */
+  /** For each group of the member, a hash of the group's member list and limit. */
   lists: z.array(shortHash).max(groupsPerPeerMax),
-  /** The id of the member's request for a slot. */
+  /** The id of the member's request for a slot, which is the group's permission to go down. */
   request: shortHash.optional(),
-  /** The schedule lets the member upgrade to this version, but a member that is down needs the version first, and may take the turn. */
+  /**
+   * A version to which the schedule lets this member upgrade. Another member is down and needs that version first, so it may upgrade in
+   * this member's place.
+   */
   cedes: versionNumber.optional(),
-  /** The requests of other members that this member has granted. */
+  /** The ids of the other members' slot requests that this member has granted. */
   grants: z.array(shortHash).max(grantsMax)
 })
 
@@ -132,7 +144,7 @@ const announcementSchema = z.object({
   /** The channel that the peer follows. Absent for the stable channel. */
   channel: channelName.optional(),
   groups: z.array(groupName).max(16),
-  /** Present if the peer is a member of a group with a limit (§3). */
+  /** Present if the peer belongs to a group that limits how many members may be down at once (§3). */
   slot: slotSchema.optional(),
   /** The labels that the operator has given to the peer, if any. */
   labels: labelsSchema.optional(),
@@ -146,7 +158,10 @@ const announcementSchema = z.object({
   /** Identifies the process that made the announcement. If two processes use the same key, they are copies of one peer. */
   run: runSchema.optional(),
   running: versionRef,
-  /** For each step that the running version accepts, `1` if the data has had it. The data has had all needed steps. */
+  /**
+   * One digit for each optional migration step of the running version (its `accepted` list): `1` if the step has run on this peer's data.
+   * Required steps are not listed, because all of them have run.
+   */
   accepted: z
     .string()
     .regex(/^[01]{1,1000}$/)
@@ -160,17 +175,23 @@ const announcementSchema = z.object({
    * superseded it. `reason` explains a delay or a failure (R18).
    */
   versions: z.array(pendingSchema).max(16),
-  /** A committed version that has had too few calls for a verdict. It is not in `versions`, where it would mean a crash loop. */
+  /**
+   * A committed version that has received too few calls for a health verdict. It is not listed in `versions`, because a committed version
+   * there signals a crash loop.
+   */
   untested: versionNumber.optional(),
-  /** The newest committed version that has passed at the peer with real calls. */
+  /** The newest committed version that has passed the health evaluation with real calls at this peer. */
   tested: versionNumber.optional(),
-  /** The kinds of differences that the peer's last replay has found, only for display. */
+  /** How the old and the new release responded differently in the peer's last replay of recent requests. It is only for display. */
   differences: z.object({ version: versionNumber, text: z.string().max(300) }).optional(),
   /** What the peer has tested before its switch to the running version, only for display; see `coverageStatements`. */
   coverage: z.string().max(40).optional(),
-  /** Set if the peer has the rule `ask`. A version that waits for the answer has the code `approval`. */
+  /**
+   * Set if the peer's policy has `ask`, so that its operator must approve each version. A version that waits for this approval has the code
+   * `approval`.
+   */
   asks: z.literal(true).optional(),
-  /** Present if the peer takes updates of Instar: the release that it has committed, and its progress with later ones. */
+  /** Present if the peer accepts updates of Instar itself. It contains the committed release of Instar, and the progress with later releases. */
   updates: z.object({ committed: z.string().max(40), versions: z.array(pendingSchema).max(updatesMax) }).optional(),
   /** The newest superseded versions that had failed at this peer. A peer that does not know the repair yet still needs these reports. */
   pastFailures: z
@@ -198,14 +219,14 @@ const announcementSchema = z.object({
 
 /** A peer's description of its own state. Each announcement is complete, so it replaces the peer's previous one. */
 export type Announcement = Readonly<z.infer<typeof announcementSchema>>
-/** The part of an announcement that the core provides. The calling code adds the other fields. */
+/** The part of an announcement that the core provides. The caller of the core adds the other fields. */
 export type AnnouncementContent = Omit<
   Announcement,
   'format' | 'network' | 'peer' | 'epoch' | 'seq' | 'hasStopped' | 'run' | 'certificate'
 >
 /** The machine-readable reason why a peer has not upgraded to a version yet. */
 export type AnnouncedWait = Readonly<z.infer<typeof waitSchema>>
-/** What a member tells its groups, so that they keep their limits (§3). */
+/** What a member announces to its groups, so that they can limit how many members are down at once (§3). */
 export type AnnouncedSlot = Readonly<z.infer<typeof slotSchema>>
 /** The phase of one version at another peer. */
 export type AnnouncedProgress = Readonly<z.infer<typeof progressSchema>>
@@ -217,7 +238,7 @@ export function reportsFailure({ phase, hasFailed }: Pick<AnnouncedProgress, 'ph
   return isFailurePhase(phase) || phase === 'rollingBack' || hasFailed === true
 }
 
-/** Whether a peer reports a failure or an inconclusive trial. Both can pause a roll-out, until a resume excuses them. */
+/** Whether a peer reports a failure or an inconclusive result. Both can pause a roll-out, until a resume order makes peers ignore them. */
 export function reportsTrouble(
   progress: Pick<AnnouncedProgress, 'phase' | 'hasFailed' | 'isCaught'> & { doubt?: unknown }
 ): boolean {
@@ -240,10 +261,10 @@ export function listTrouble({
 /** The length limit of an announced `reason` or `doubt`. */
 export const reasonCharactersMax = 300
 
-/** Turns a reason into text: `ownWords` for other peers, or `wholeWords` for the operator. */
+/** Formats a reason as text. Use `ownWords` for text that other peers see, and `wholeWords` for text that only the operator sees. */
 export type ShowWords = (words: Words) => string
 
-/** Returns the fields of an announced version that explain it. */
+/** Builds the fields `reason`, `code` and `doubt` of an announced version, and truncates the texts to their length limit. */
 export function explanationOf(show: ShowWords, reason: Words | undefined, doubt?: Words) {
   const text = (words: Words | undefined) =>
     words === undefined ? undefined : show(words).slice(0, reasonCharactersMax)
@@ -255,7 +276,7 @@ export function pausedByOf({ wait }: Announcement['versions'][number]): string |
   return wait?.kind === 'failures' ? wait.for?.[0] : undefined
 }
 
-/** Returns the part of an announced version on which decisions of other peers and of authors depend. The rest only explains. */
+/** Returns the fields of an announced version that affect the decisions of other peers and of authors. The other fields are only for display. */
 export function decisivePartOf(progress: Announcement['versions'][number]): readonly unknown[] {
   const { version, chainId, phase, hasFailed, afterResume, isExcused, isBlocked } = progress
   return [
@@ -274,10 +295,13 @@ export function decisivePartOf(progress: Announcement['versions'][number]): read
   ]
 }
 
-/** Compiling makes the schema several times as fast. It takes some milliseconds, so only a process that reads announcements does it. */
+/** The compiled schema validates several times as fast. Compiling takes some milliseconds, so it happens at the first use. */
 let compiledSchema: typeof announcementSchema | undefined
 
-/** Reads an announcement, and adds the fields that travel `apart` from it. Verifies no signature, and never throws. */
+/**
+ * Parses an announcement, and merges in the fields that are sent outside its payload, such as the peer id. Verifies no signature, and never
+ * throws.
+ */
 export function parseAnnouncement(payload: Uint8Array, apart: object = {}): Verdict<Announcement> {
   // The limits leave room for the fields of later releases, because a peer bans a sender that exceeds them.
   const json = parseBoundedJson(payload, { bytesMax: announcementBytesMax, depthMax: 8, itemsMax: 800 })
@@ -290,7 +314,8 @@ export function parseAnnouncement(payload: Uint8Array, apart: object = {}): Verd
   const flaw = z.prettifyError(parsed.error).replace(/\n/g, ' ').slice(0, 500)
   const instar = releaseSchema.safeParse(json.value).data?.instar
   if (instar === undefined) return reject('NotAnAnnouncement', flaw)
-  // A neighbour of another release may be able to read the announcement, and then relays it in good faith.
+  // Ignore the announcement instead of rejecting it. A neighbour with another release of Instar may consider it valid, and must not be
+  // banned for relaying it.
   return ignore(isNewerInstar(instar) ? 'NeedsNewerInstar' : 'NotAnAnnouncement', flaw)
 }
 

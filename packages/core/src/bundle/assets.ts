@@ -17,7 +17,7 @@ export const pinnedPrefix = '/_instar/'
 const assetIndexSchema = z.object({
   /** Identifies these assets in pinned URLs. Releases with equal assets share the id, so browsers keep their cached copies. */
   id: z.string().regex(/^[0-9a-f]{20}$/),
-  /** The author's folder, relative to the module. With it, a reviewer repeats the build without running the code. */
+  /** The author's asset folder, relative to the module. A reviewer needs it to reproduce the build without running the code. */
   source: z.string(),
   /** Each `path` is the decoded path of a URL. */
   files: z.array(z.object({ path: z.string().regex(/^(\/[^/\\\p{Cc}\p{Cs}]+)+$/u), sha256: hexDigest }))

@@ -1,5 +1,6 @@
-// A manifest cannot describe a container image: it has no modes, no times and no absolute links, and its form never grows (§16). So the
-// bundle of an image holds only ordinary files. One of them, the *tree*, lists all entries of the image, and the peer builds the root from it.
+// A bundle's manifest cannot describe a container image: it has no file modes, times or absolute links, and its format is frozen (§16). So
+// the bundle of an image holds only ordinary files. One of them, the *tree*, lists all entries of the image, and the peer builds the root
+// file system from it.
 
 import * as z from 'zod'
 import { parseBoundedJson, type Json } from '../codec/json.js'
@@ -9,23 +10,23 @@ import { bundleBytesMax, type Manifest } from './manifest.js'
 
 /** The maximum number of files, folders and links in an image. */
 export const imageEntriesMax = 300_000
-/** The size limit of a tree. */
+/** The size limit of an image's tree, the JSON file that lists all entries of the image. */
 export const imageTreeBytesMax = 64 * 1024 * 1024
 
 const path = z.string().regex(/^[^\0]{1,2000}$/)
 const count = z.int().min(0)
-/** The user and the group that a container sees. Default: root. */
+/** The user id and the group id of the entry's owner, as seen inside the container. Default: root. */
 const owner = z.tuple([count.max(65_535), count.max(65_535)]).optional()
 
 const entrySchema = z.discriminatedUnion('kind', [
-  // The peer's user owns all entries, and must be able to delete them. No file gets the bits setuid and setgid.
+  // On the host, the peer's user owns all entries, and must be able to delete them. No file gets the setuid or setgid bit.
   z.strictObject({ kind: z.literal('folder'), path, mode: count.max(0o1777), owner }),
   z.strictObject({
     kind: z.literal('file'),
     path,
     mode: count.max(0o777),
     owner,
-    /** In seconds. Python compares it with its compiled files, and web servers make cache keys from it. */
+    /** The modification time in seconds. Python uses it to detect stale compiled files, and web servers derive cache keys from it. */
     mtime: count.max(2 ** 32).optional(),
     /** The file of the bundle that contains the content, with the offset and the length. Default: the whole file at `path`. */
     packed: z.tuple([path, count, count.max(bundleBytesMax)]).optional()
@@ -41,8 +42,8 @@ export type ImageEntry = Readonly<z.infer<typeof entrySchema>>
 type ImagePaths = ReadonlyMap<string, ImageEntry['kind']>
 
 /**
- * Reads the tree of an image from untrusted bytes. Never throws. Each accepted entry lies in a folder that an earlier entry has listed, so
- * no path leads through a link.
+ * Parses the tree (the list of entries) of an image from untrusted bytes. Never throws. The parent of each accepted entry is a folder that
+ * was listed earlier, so no path passes through a link.
  */
 export function parseImageTree(bytes: Uint8Array, { files }: Manifest): Verdict<ImagePaths> {
   if (bytes.byteLength > imageTreeBytesMax) return reject('TooLarge', `it has more than ${imageTreeBytesMax} bytes`)
@@ -71,13 +72,16 @@ export function* imageEntriesOf(bytes: Uint8Array): Generator<ImageEntry> {
   }
 }
 
-/** Parses a tree as several short lists. A valid tree has `},` and `{` around a line break only between two entries. */
+/**
+ * Parses a tree in chunks, each as a short JSON list. It splits at a line break between `},` and `{`, which a valid tree has only between
+ * two entries.
+ */
 function* partsOf(bytes: Uint8Array): Generator<Verdict<Json>> {
   const isBetweenEntries = (at: number): boolean => String.fromCharCode(...bytes.subarray(at - 2, at + 2)) === '},\n{'
   for (let start = 0, end; start >= 0; start = end) {
     end = bytes.indexOf(0x0a, start + 16 * 1024)
     while (end >= 0 && !isBetweenEntries(end)) end = bytes.indexOf(0x0a, end + 1)
-    // In this copy, brackets replace the first line break and the last comma.
+    // Turn the copied chunk into a JSON list: brackets replace its first line break and its last comma.
     const part = new Uint8Array(bytes.subarray(start, end < 0 ? undefined : end))
     if (start > 0) part[0] = 0x5b
     if (end >= 0) part[part.length - 1] = 0x5d
@@ -87,7 +91,7 @@ function* partsOf(bytes: Uint8Array): Generator<Verdict<Json>> {
 
 function flawOfPath(name: string, earlier: ImagePaths): string | undefined {
   const slash = name.lastIndexOf('/')
-  // The file system would store different invalid characters as the same name.
+  // Refuse invalid Unicode, because the file system would store two different invalid names as the same name.
   if (/^\.{0,2}$|\p{Cs}/u.test(name.slice(slash + 1))) return 'is not a name'
   if (earlier.has(name)) return 'occurs twice'
   return slash < 0 || earlier.get(name.slice(0, slash)) === 'folder' ? undefined : 'lies in no listed folder'

@@ -17,14 +17,14 @@ export const bundleFilesMax = 50_000
 export const imageBytesMax = 6 * 1024 ** 3
 /** The maximum number of chunks in any bundle. A message between peers cannot name a higher chunk. */
 export const bundleChunksMax = bundleFilesMax + bundleBytesMax / chunkBytes
-/** The path of the tree in the bundle of an image. */
+/** The path, in the bundle of an image, of the file that lists all entries of the image (the tree). */
 export const imageTreePath = '.instar-image/tree.json'
 /** The maximum length of a path in a bundle. */
 export const bundlePathLengthMax = 500
 
 const bundlePath = z.string().max(bundlePathLengthMax)
 
-/** The form of a manifest. It never grows, because older releases must read the manifest of an update (§16). */
+/** The schema of a manifest. It must never gain fields, because older releases of Instar must read the manifest of an update (§16). */
 export const manifestSchema = z.strictObject({
   /**
    * The kind of bundle. Format 1 contains JavaScript modules, whose names must be valid on every file system. Format 2 contains a program's
@@ -74,8 +74,8 @@ export function parseManifest(bytes: Uint8Array, bundle?: string): Verdict<Manif
 }
 
 /**
- * Returns the files of a manifest if all of them clearly match the schema. The schema itself needs 0.1 s for 7,000 files, in the command
- * and in each peer. So it checks only the other manifests, and explains their flaws.
+ * A fast path that returns the files of a manifest if all of them clearly match the schema. The schema itself needs 0.1 s for 7,000 files,
+ * in the CLI and in each peer. So the schema checks all files only if this function fails, and then explains the problem.
  */
 function maybePlainFiles(json: Json): ManifestFile[] | undefined {
   const files: unknown = (json as { readonly files?: Json } | null)?.files

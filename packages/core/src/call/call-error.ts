@@ -84,7 +84,7 @@ export interface CallErrorDetail {
   readonly http?: HttpAnswer
 }
 
-/** An HTTP answer whose status is not 2xx. */
+/** An HTTP response whose status is not 2xx. */
 export interface HttpAnswer {
   readonly status: number
   /** The headers as a flat list, in which each name is followed by its value. */
@@ -119,14 +119,16 @@ export function isRetryable(code: CallErrorCode): boolean {
   return ['NotYet', 'Upgrading', 'Busy', 'Unreachable', 'Copied'].includes(code)
 }
 
-/** Whether other code at the same peer might answer the call. `Failed` does not count, because it is an answer that the contract declares. */
+/**
+ * Whether an error comes from the code that serves the version, so that the call might succeed after an upgrade or a rollback. `Failed`
+ * does not count, because the contract declares that error.
+ */
 export function dependsOnCode(code: CallErrorCode): boolean {
   return ['Disallowed', 'InvalidInput', 'OutOfContract', 'OutgoingCallInCommand', 'UnknownMethod'].includes(code)
 }
 
 /**
- * Whether a peer may soon answer the calls of a revision with other code (§9).
- *
+ * Whether a peer may soon serve the calls of a contract revision with different code (§9).
  * @param running the revision of the peer's object. A future simulation object serves each higher one.
  * @param isChanging whether the peer's object may itself be replaced, as during a trial
  */
@@ -134,7 +136,10 @@ export function isProvisionalRevision(revision: number, running: number, isChang
   return isChanging || revision > running
 }
 
-/** Adds a retry time to an error that may end with this peer's upgrade or rollback. The sender then keeps a queued call (§9). */
+/**
+ * Adds `retryAfterMs` to an error that this peer's upgrade or rollback may fix. The sender of a queued call then retries it instead of
+ * giving up (§9).
+ */
 export function toProvisional(error: CallError): CallError {
   const { code, detail } = error
   return dependsOnCode(code) ? new CallError(code, { ...detail, retryAfterMs: 1000 }) : error

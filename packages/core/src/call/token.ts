@@ -1,25 +1,25 @@
 import * as z from 'zod'
 
-/** The names that a token can have. */
+/** Matches a valid token name. */
 export const tokenNamePattern = /^[A-Za-z][\w.-]{0,39}$/
 
 /** The prefix of every token secret. It distinguishes tokens from the service's own credentials in `Authorization`. */
 export const tokenPrefix = 'instar_'
 
-/** The form of a token's secret: the prefix, and 32 bytes in base64url. */
+/** Matches a token's secret: the prefix, and 32 bytes in base64url. */
 export const tokenSecretPattern = /^instar_[\w-]{43}$/
 
 /** How long a token is valid by default. */
 export const tokenLifeMs = 730 * 86_400_000
 
-/** The form of a token in the admission document. */
+/** The schema of a token in the admission document. */
 export const tokenSchema = z
   .strictObject({
     name: z.string().regex(tokenNamePattern),
     /** The Ed25519 public key that belongs to the token's secret. */
     key: z.string().regex(/^[0-9a-f]{64}$/),
     expires: z.iso.datetime(),
-    /** How long the token was valid when it was signed, if that is less than {@link tokenLifeMs}. */
+    /** The lifetime with which the token was signed, if that is less than {@link tokenLifeMs}. */
     lifeMs: z.int().min(0).exactOptional(),
     /** `read` allows all queries. `write` allows all methods. */
     scope: z.enum(['read', 'write']).exactOptional(),

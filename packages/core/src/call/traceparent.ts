@@ -1,6 +1,9 @@
 const pattern = /^(?!ff)([\da-f]{2})(-(?!0{32})[\da-f]{32}-(?!0{16})[\da-f]{16}-)([\da-f]{2})(-|$)/
 
-/** Returns a `traceparent` of W3C Trace Context in version 00, or undefined if it is invalid. A later version keeps only its flag `sampled`. */
+/**
+ * Normalises a W3C Trace Context `traceparent` header to version 00, or returns undefined if it is invalid. Of a later version's flags,
+ * only `sampled` is kept.
+ */
 export function parseTraceparent(value: unknown): string | undefined {
   const match = typeof value === 'string' ? pattern.exec(value) : null
   if (match === null) return undefined

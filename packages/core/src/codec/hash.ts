@@ -11,7 +11,10 @@ export function toHex(bytes: Uint8Array): string {
   return toString(bytes, 'base16')
 }
 
-/** @throws if the text is not hexadecimal */
+/**
+ * Converts hexadecimal digits to bytes.
+ * @throws if the text is not hexadecimal
+ */
 export function fromHex(hex: string): Uint8Array {
   return fromString(hex, 'base16')
 }

@@ -3,7 +3,7 @@ export function toIsoTime(ms: number): string {
   return new Date(ms).toISOString()
 }
 
-/** Like {@link toIsoTime}, but returns undefined for an end that never comes (`Infinity`). */
+/** Formats an expiry time like {@link toIsoTime}. Returns undefined for `Infinity`, which means that there is no expiry. */
 export function toIsoEnd(wallMs: number): string | undefined {
   return wallMs === Infinity ? undefined : toIsoTime(wallMs)
 }

@@ -1,10 +1,14 @@
-// An image that Instar 0.4.0 or later has built runs as a container (decision 35). A container can ask for parts of the machine. Each such
-// request is a configuration value that the operator must set to `yes`, so a grant lasts through upgrades like any other value.
+// An image that Instar 0.4.0 or later has built runs as a container (decision 35). A container can request the machine's network, a device
+// or a Linux capability. The operator grants each request by setting a configuration value to `yes`, so a grant persists across upgrades
+// like any other value.
 
 import * as z from 'zod'
 import { absolutePath, processName, valueName } from './fields.js'
 
-/** Docker gives these capabilities to each container. It also gives NET_RAW, with which a service could forge the packets of its neighbours. */
+/**
+ * The Linux capabilities that a container gets by default. They are Docker's defaults without NET_RAW, with which a service could forge the
+ * packets of other containers.
+ */
 export const defaultCapabilities: readonly string[] = [
   'AUDIT_WRITE',
   'CHOWN',
@@ -23,7 +27,7 @@ export const defaultCapabilities: readonly string[] = [
 
 const capability = '[A-Z_]{3,30}'
 const device = String.raw`/dev(?:/\w[\w.:+-]{0,200}){1,5}`
-/** Matches the name of a grant. Its groups are the process and the request. */
+/** Matches the name of a grant, such as `grant.web.network`. The capture groups are the process and the requested permission. */
 export const grantPattern = new RegExp(String.raw`^grant\.([\w.-]{1,64}?)\.(network|${capability}|${device})$`)
 
 const capabilities = z.array(z.string().regex(new RegExp(`^${capability}$`))).max(64)
@@ -33,39 +37,42 @@ export const containerSchema = z
   .strictObject({
     /** Whether the image or the compose file names a TCP port. */
     exposes: z.boolean(),
-    /** Whether the exit code 0 is a failure too, as with `restart: always`. */
+    /** Whether the exit code 0 also counts as a failure, as with `restart: always`. */
     restarts: z.boolean(),
-    /** The least time that one health check gets. */
+    /** The minimum timeout of one health check. */
     checkMs: z.int().min(1).max(3_600_000),
-    /** Default: that of the machine. */
+    /** The container's host name. Default: the machine's host name. */
     hostname: processName,
-    /** The further groups of the user. */
+    /** The supplementary group ids of the container's user. */
     groups: z.array(z.int().min(0).max(65_535)).max(64),
-    /** The mount options of each folder in memory. */
+    /** The mount options of each tmpfs mount, by path. */
     tmpfs: z.record(absolutePath, z.array(z.string().regex(/^((no)?(exec|suid|dev|atime)|r[ow]|\w+=[\w%]+)$/)).max(16)),
-    /** The address of each further host name. `host-gateway` is the machine. */
+    /** Extra host names with their addresses. The address `host-gateway` means the host machine. */
     hosts: z.record(z.string().regex(/^[\w.-]{1,253}$/), z.string().regex(/^([\da-fA-F.:]{2,45}|host-gateway)$/)),
-    /** The name of the value that the file at each path holds. */
+    /** Maps the path of each secret file to the name of the configuration value that the file contains. */
     secrets: z.record(absolutePath, valueName),
-    /** The paths at which an empty volume gets the files of the image. */
+    /** The mount paths at which an empty volume is initialised with the image's files. */
     fills: z.array(absolutePath).max(64),
-    /** The process whose network this one shares. */
+    /** The process whose network this container shares. */
     networkOf: processName,
     hostNetwork: z.boolean(),
-    /** The networks of the container, each with its further host names there. It reaches only their members. Default: the network `default`. */
+    /**
+     * The networks that the container joins, each with the container's aliases there. The container reaches only other containers in these
+     * networks. Default: the network `default`.
+     */
     networks: z
       .record(z.string().regex(/^[\w.-]{1,255}$/), z.array(processName).max(16))
       .refine(all => Object.keys(all).length > 0 && Object.keys(all).length <= 16, 'name 1 to 16 networks'),
-    /** Whether all its networks are internal, so that it has no way out. */
+    /** Whether all networks of the container are internal, so that it cannot open outside connections. */
     internal: z.boolean(),
     capabilities,
     /** The default capabilities that the container does not get. */
     droppedCapabilities: capabilities,
     /** Whether the container can write only to its mounts. */
     readOnly: z.boolean(),
-    /** The limits of all its processes together. `pids` also counts threads, and 1000 `milliCpus` are one processor. */
+    /** The resource limits for all processes of the container together. `pids` also counts threads, and 1000 `milliCpus` are one processor. */
     limits: z.strictObject({ memoryBytes: z.int().min(1), pids: z.int().min(1), milliCpus: z.int().min(10) }).partial(),
-    /** The device of the machine at each path. */
+    /** Maps each path in the container to the host device that appears there. */
     devices: z.record(absolutePath, z.string().regex(new RegExp(`^${device}$`), 'must be a path below /dev'))
   })
   .partial()
@@ -88,7 +95,10 @@ export function hasContainers(program: WithContainers | undefined): boolean {
   return program?.image?.container !== undefined
 }
 
-/** Lists the names of the grants that a program needs. `outside` selects those that a rehearsal does not get. */
+/**
+ * Lists the names of the grants that a program needs. `outside` selects only the grants for the machine's network and devices, which a
+ * rehearsal does not get.
+ */
 export function grantsOf(program: WithContainers = {}, which: 'all' | 'outside' = 'all'): string[] {
   return Object.entries({ [program.name ?? 'main']: program, ...program.processes }).flatMap(([name, { image }]) => {
     const { hostNetwork, capabilities = [], devices = {} } = image?.container ?? {}
@@ -97,14 +107,14 @@ export function grantsOf(program: WithContainers = {}, which: 'all' | 'outside' 
   })
 }
 
-/** A part of the machine that one process may use. */
+/** An operator's permission for one process to use the machine's network, a device or a Linux capability. */
 export interface Grant {
   readonly process: string
   /** `network`, a capability, or the path of a device. */
   readonly permission: string
 }
 
-/** Splits the name of a grant. Undefined if the name is that of another value. */
+/** Splits the name of a grant into its process and its permission. Returns undefined if the name is not that of a grant. */
 export function toGrant(name: string): Grant | undefined {
   const [, process, permission] = grantPattern.exec(name) ?? []
   return process === undefined || permission === undefined ? undefined : { process, permission }
@@ -118,13 +128,13 @@ export function toGrantCommands(grants: readonly Grant[]): string[] {
   })
 }
 
-/** Returns the command line that gives the grant or sets the value with this name. */
+/** Returns the `instar` command with which an operator gives the grant, or sets the configuration value, of this name. */
 export function toConfigCommand(name: string): string {
   const grant = toGrant(name)
   return grant === undefined ? `instar service config --set ${name}` : toGrantCommands([grant]).join()
 }
 
-/** Says what a grant allows, as in "lets web use …". Undefined if the name is that of another value. */
+/** Describes what a grant allows, as in "lets web use …". Returns undefined if the name is not that of a grant. */
 export function grantWords(name: string): string | undefined {
   const [, process, request] = grantPattern.exec(name) ?? []
   if (request === undefined) return undefined

@@ -27,13 +27,16 @@ import { stepsSchema } from './steps.js'
 /** The size limit of a descriptor. */
 export const descriptorBytesMax = 64 * 1024
 
-/** The maximum length of the `loses` field. */
+/** The maximum length of the `loses` field, which describes the data that a rollback loses. */
 export const losesLengthMax = 300
 
-/** The maximum length of the `adds` field. */
+/** The maximum length of the `adds` field, which lists what an extension adds to the contract. */
 export const addsLengthMax = 400
 
-/** The contracts that some code declares in `calls`, in the same order. Each is named by a version at which its class has that contract. */
+/**
+ * The contracts that a class or a simulation object declares in `calls`, in the same order. Each contract is identified by its class, and a
+ * version at which the class has that contract.
+ */
 const callsSchema = z
   .array(z.strictObject({ className, version: versionNumber }))
   .min(1)
@@ -42,7 +45,7 @@ const callsSchema = z
 /** Matches a minimum Node release, such as `>=22`, `>=22.12` or `>=22.12.0`. */
 const nodePattern = /^>=\d{1,5}(?:\.\d{1,5}){0,2}$/
 
-/** What a class upgrade needs from a machine, according to its author. */
+/** The system requirements of a class upgrade, as its author has declared them. */
 const needsSchema = z.strictObject({
   /** The free disk space required in the data directory. Set it only if the upgrade needs more space than the state occupies. */
   diskBytes: z.int().min(0).optional(),
@@ -66,7 +69,7 @@ const needsSchema = z.strictObject({
   node: z.string().regex(nodePattern).optional()
 })
 
-/** What a class upgrade needs from a machine. */
+/** The system requirements of a class upgrade, such as free disk space, memory and platforms. */
 export type Needs = Readonly<z.infer<typeof needsSchema>>
 
 /** Whether a release of Node is new enough. Pre-release tags are ignored. */
@@ -97,8 +100,8 @@ const classUpgradeSchema = z.strictObject({
   /** The contracts that the simulation objects call, besides the old and the new one. */
   simulationCalls: callsSchema.optional(),
   /**
-   * New code for the past simulation objects of earlier upgrades (§7). `version` names such an upgrade. `index` is the place of the new
-   * code in the class's `simulations`, and is absent if the module itself is the mended upgrade.
+   * Replacement code for the past simulation objects of earlier upgrades (§7). `version` names such an upgrade. `index` is the position of
+   * the new code in the class's `simulations`. It is absent if the module itself is the corrected upgrade.
    */
   simulations: z
     .array(z.strictObject({ version: versionNumber, index: z.int().min(0).optional(), calls: callsSchema.optional() }))
@@ -107,7 +110,7 @@ const classUpgradeSchema = z.strictObject({
     .optional(),
   /**
    * Whether only the code changes and the contract stays the same. A compatible upgrade needs no simulation objects, because the object
-   * answers calls to both versions (§6).
+   * serves calls to both versions (§6).
    */
   compatible: z.boolean(),
   /**
@@ -178,7 +181,7 @@ const updateSchema = z.strictObject({
   stableMs: durationUpTo(1)
 })
 
-/** The form of a descriptor. A new field or value needs a line in `features`. */
+/** The schema of a descriptor. Add an entry to `features` for each new field or value. */
 export const descriptorSchema = z.strictObject({
   format: z.literal(1),
   network: hexDigest,
@@ -193,8 +196,8 @@ export const descriptorSchema = z.strictObject({
   /** The releases of Instar that can run this version, for example `>=0.1.0` (§16). */
   runtime: z.string().regex(runtimePattern),
   /**
-   * The channels that get this version, each with the version that it follows there (§4). Absent in a network without channels, and in an
-   * update of Instar.
+   * The channels that get this version, each with the preceding version in that channel (§4). Absent in a network without channels, and in
+   * an update of Instar.
    */
   channels: z.record(channelName, versionNumber).optional(),
   /** The versions of other channels whose changes this version contains. */
@@ -204,18 +207,18 @@ export const descriptorSchema = z.strictObject({
   /** The superseded versions from which some class has no upgrade. A peer that has committed such a version stays there (§4). */
   withoutUpgradeFrom: z.array(versionNumber).min(1).max(64).optional(),
   /**
-   * Set by `instar revert`. A peer without an upgrade then rolls back even a committed version, by its reverse transform or its twin. With
-   * `snapshot`, a program returns to its snapshot instead, once its operator has approved.
+   * Set by `instar revert`. A peer that has no upgrade to this version then rolls back even a committed version, using that version's
+   * reverse transform or twin. With `snapshot`, a program is restored from its snapshot instead, once its operator has approved.
    */
   reverts: z.literal([true, 'snapshot']).optional(),
   /** Present if the version is an update of Instar. Such a version changes no class. */
   instar: updateSchema.optional(),
-  /** The steps of each program that has any; see `stepsAt`. */
+  /** The migration steps of each program that has any; see `stepsAt`. */
   steps: z.array(stepsSchema).min(1).max(64).optional(),
   classes: z.array(classUpgradeSchema).max(64)
 })
 
-/** These fields keep their form and meaning in all later releases, so that every peer can read them in every descriptor (§16). */
+/** The outline of a descriptor: the fields whose format and meaning never change, so that every release of Instar can read them (§16). */
 const outlineSchema = descriptorSchema
   .pick({
     network: true,
@@ -229,7 +232,7 @@ const outlineSchema = descriptorSchema
   })
   .strip()
 
-/** A release of Instar, and the terms on which peers update to it. */
+/** An update of Instar itself: the release, its files, its schedule and the length of its trial. */
 export type InstarUpdate = Readonly<z.infer<typeof updateSchema>>
 
 /** How an upgrade changes one class. */
@@ -237,7 +240,10 @@ export type ClassUpgrade = Readonly<z.infer<typeof classUpgradeSchema>>
 /** The signed document that defines one version of the network. */
 export type Descriptor = Readonly<Omit<z.infer<typeof descriptorSchema>, 'classes'>> & {
   readonly classes: readonly ClassUpgrade[]
-  /** Present if this is only the outline of a descriptor: the hash of the whole. A peer never runs or passes such a version. */
+  /**
+   * Present if the peer has only the outline of this descriptor. The value is the hash of the complete descriptor. A peer never runs such a
+   * version, and never moves past it.
+   */
   readonly outlineOf?: string
 }
 
@@ -258,8 +264,8 @@ export function parseDescriptor(bytes: Uint8Array): Verdict<Descriptor> {
 }
 
 /**
- * Like {@link parseDescriptor}, but returns the outline of a descriptor that this release cannot read. The outline keeps the version's
- * place in the history, so that the peer sees the updates of Instar behind it (§16).
+ * Like {@link parseDescriptor}, but falls back to the outline (the stable fields) if this release of Instar cannot read the descriptor. The
+ * outline fills the version's position in the history, so that the peer can still see later updates of Instar (§16).
  */
 export function parseDescriptorOrOutline(bytes: Uint8Array): Verdict<Descriptor> {
   const whole = parseDescriptor(bytes)
@@ -269,7 +275,10 @@ export function parseDescriptorOrOutline(bytes: Uint8Array): Verdict<Descriptor>
   return data !== undefined && supersedesInOrder(data) ? accept(toOutline(data, sha256Hex(bytes))) : whole
 }
 
-/** Reduces a descriptor to its outline, which changes no class. @param hash the hash of the whole descriptor */
+/**
+ * Reduces a descriptor to its outline: the fields that every release can read, without class upgrades.
+ * @param hash the hash of the complete descriptor
+ */
 export function toOutline(whole: z.infer<typeof outlineSchema>, hash: string): Descriptor {
   return { format: 1, ...outlineSchema.parse(whole), notes: '', classes: [], outlineOf: hash }
 }
@@ -299,7 +308,7 @@ export function bundlesOfVersion({ classes, instar }: Descriptor): readonly stri
   return [...classes.flatMap(bundlesOfUpgrade), ...Object.values(instar?.files ?? {})]
 }
 
-/** Returns the declared calls of all code in a class upgrade: those of the class, and those of its simulation objects. */
+/** Returns the contracts that a class upgrade declares it calls, both from the class and from its simulation objects. */
 export function callsOfUpgrade({
   calls = [],
   simulationCalls = [],
@@ -464,21 +473,24 @@ export function isOnSameState(upgrade: Pick<ClassUpgrade, 'compatible' | 'adds' 
 }
 
 /**
- * Whether a peer can pass an upgrade without its code, on its way to a later version (§14). This holds for a patch of a class.
- * A patch's simulation objects outlive its class, so the peer needs their code.
+ * Whether a peer that catches up to a later version can skip this upgrade without fetching its code (§14). That is true for a patch of a
+ * class. A patch that replaces simulation objects cannot be skipped, because later versions still use their code.
  */
 export function isSkippable(upgrade: ClassUpgrade): boolean {
   return canBeSkipped(upgrade) && !traitsOf(upgrade).convertsState
 }
 
-/** Whether a peer may leave out an upgrade that is bad for it (R4). Unlike `isSkippable`, this can hold for a program too. */
+/** Whether a peer may skip an upgrade that is bad at this peer (R4). Unlike `isSkippable`, this can also be true for a program. */
 export function canBeSkipped(upgrade: ClassUpgrade): boolean {
   const { oldClass, newClass, simulations, compatible } = upgrade
   const isPatch = compatible && isOnSameState(upgrade) && oldClass === newClass
   return isPatch && simulations === undefined && !traitsOf(upgrade).isReplicated
 }
 
-/** Whether an upgrade can start before skipped versions. A program's transforms expect the files as the release before it has left them. */
+/**
+ * Whether an upgrade can be applied to the state from before skipped versions. A program's transform cannot, because it expects the files
+ * of the immediately preceding release.
+ */
 export function canFollowSkip(upgrade: ClassUpgrade): boolean {
   const { convertsState, takesSnapshot } = traitsOf(upgrade)
   return !convertsState || (takesSnapshot && upgrade.transform === 'none' && upgrade.back !== 'transform')

@@ -1,7 +1,9 @@
-// Under Docker, a .env file fills the variables that the compose file names. Its other values reach only the services that have the file as
-// their `env_file`. So a release of a compose file lists these files, and a peer records the file from which it has imported each value.
+// Under Docker, a .env file supplies the variables that the compose file refers to. Its other values reach only the services that list the
+// file as their `env_file`. To do the same, a release of a compose file lists these files, and a peer records the source file of each
+// imported value.
 //
-// Both use forms that Instar 0.4.0 reads (§16). With a field of its own, every release of a compose file would need Instar 0.5.0.
+// Both are stored in fields that Instar 0.4.0 already reads (§16). A new descriptor field would make every release of a compose file
+// require Instar 0.5.0.
 
 import { hasContainers } from './container.js'
 import type { Program } from './program.js'
@@ -9,10 +11,16 @@ import type { Program } from './program.js'
 /** The variable that lists a service's `env_file`, with colons between the paths. The main service always has it, even if it is empty. */
 export const envFilesVariable = 'INSTAR_ENV_FILES'
 
-/** The variable that lists the names in the `environment` of such a service, in the same form. Its other variables come from its image. */
+/**
+ * The variable that lists the names in the `environment` section of a service with an `env_file`, separated by colons. The service's other
+ * variables come from its image.
+ */
 export const envLiteralsVariable = 'INSTAR_ENV_LITERALS'
 
-/** The value `<prefix>NAME` holds the path from which `NAME` was imported. No process can have the name `_file`. */
+/**
+ * The configuration value `<prefix>NAME` holds the path of the file from which `NAME` was imported. The prefix cannot collide, because
+ * `_file` is not a valid process name.
+ */
 export const importRecordPrefix = 'env._file.'
 
 type WithEnv = Pick<Program, 'env'>
@@ -27,15 +35,15 @@ export function isComposeProgram({ name, image }: WithEnvFiles): boolean {
   return name !== undefined && hasContainers({ image })
 }
 
-/** Whether Instar 0.5.0 or later has built a program from a compose file. */
+/** Whether a program lists the `env_file` entries of its services. It does if Instar 0.5.0 or later has built it from a compose file. */
 export function listsEnvFiles(program: WithEnvFiles): boolean {
   return isComposeProgram(program) && program.env?.[envFilesVariable] !== undefined
 }
 
 /**
- * Whether a service gets an imported value that its release does not declare. Such a value overrides the image, but not the compose file.
- *
- * @param path the absolute path of the operator's file. It stands for the longest `env_file` with which it ends
+ * Whether a service receives a value that was imported from a .env file, and that its release does not declare. Such a value overrides the
+ * image, but not the compose file.
+ * @param path the absolute path of the operator's file. It matches the longest `env_file` that is a suffix of this path
  */
 export function getsImportedValue(program: WithEnvFiles, process: WithEnv, name: string, path: string): boolean {
   const { env = {} } = process

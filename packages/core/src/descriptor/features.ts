@@ -3,15 +3,15 @@ import { canRun } from './runtime.js'
 
 /** A field of descriptors or of `config.json`, or some of its values, that older releases of Instar cannot read. */
 export interface Feature {
-  /** The path of the field, such as `classes.program.endpoints.*.kind`. A list adds nothing to a path, and `*` stands for any name. */
+  /** The path of the field, such as `classes.program.endpoints.*.kind`. List indices are left out of the path, and `*` matches any key. */
   readonly field: string
   /** Matches the new values, if older releases know the field. An object is matched as JSON. */
   readonly value?: RegExp
-  /** The first release that reads it. */
+  /** The first release of Instar that can read this field or value. */
   readonly since: string
 }
 
-/** Everything that descriptors have gained since 0.3.0 (§16). `test/releases/formats.test.ts` fails if a line is missing. */
+/** All fields and values that were added to descriptors after 0.3.0 (§16). `test/releases/formats.test.ts` fails if an entry is missing. */
 export const features: readonly Feature[] = [
   { field: 'classes.health.replay', since: '0.4.0' },
   { field: 'steps', since: '0.4.0' },

@@ -2,7 +2,7 @@ import * as z from 'zod'
 import { processNamePattern } from '../reason.js'
 import { channelPattern } from './channel-name.js'
 
-/** Fields that several signed documents share. */
+/** A SHA-256 hash as 64 hexadecimal digits. Several signed documents share this schema and the following ones. */
 export const hexDigest = z.string().regex(/^[0-9a-f]{64}$/)
 export const chainIdPrefix = z.string().regex(/^[0-9a-f]{16}$/)
 export const className = z.string().regex(/^[A-Za-z][A-Za-z0-9._-]{0,63}$/)
@@ -37,16 +37,15 @@ export const simulationModels = ['direct', 'interceptor', 'shadowed', 'twin'] as
 /** One of {@link simulationModels}. */
 export type SimulationModel = (typeof simulationModels)[number]
 
-/** Where the state lies: a class has keys and values (`managed`), and a program has files (`directory`, §8). */
+/** How the state is stored: a class has keys and values (`managed`), and a program has files (`directory`, §8). */
 export const stateKinds = ['managed', 'directory'] as const
 
 /**
  * How an upgrade creates the new state.
- *
  * - `none`: the new class reads the old state without a change.
  * - `whole`: the new state is built from the complete old state while calls wait.
- * - `entries`: the new state is built entry by entry while the old version answers calls. Calls wait only while the last changes are added.
- * - `mapping`: the new state is built before the upgrade, while the old version answers calls. Both states are then kept up to date (a
+ * - `entries`: the new state is built entry by entry while the old version serves calls. Calls wait only while the last changes are added.
+ * - `mapping`: the new state is built before the upgrade, while the old version serves calls. Both states are then kept up to date (a
  *   twin).
  */
 export const transformKinds = ['none', 'whole', 'entries', 'mapping'] as const

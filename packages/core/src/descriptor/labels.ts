@@ -25,7 +25,10 @@ export function flawOfLabels(labels: Labels): string | undefined {
     : undefined
 }
 
-/** A name cannot imitate an option, a peer id, a shortened id or a serial number, and has no look-alikes from other alphabets. */
+/**
+ * Matches a valid peer name. The pattern keeps a name from imitating an option, a peer id, a shortened id or a serial number. It also
+ * excludes look-alike letters of other alphabets.
+ */
 export const peerNamePattern = /^[a-z0-9][a-z0-9-]{0,29}$/
 
 /** Returns a sentence that explains why the name of a peer is invalid, or undefined if it is valid. */

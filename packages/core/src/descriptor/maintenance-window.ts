@@ -48,7 +48,7 @@ export function isOpenAt({ days, from, to }: MaintenanceWindow, { weekday, minut
   return (isOn(day) && minute >= begins) || (isOn(dayBefore) && minute < ends)
 }
 
-/** The next weekday and time at which a window opens, for people: `Saturday 02:00`. */
+/** Formats the next weekday and time at which a window opens, such as `Saturday 02:00`. */
 export function openingAfter({ days, from }: MaintenanceWindow, { weekday, minute }: LocalTime): string {
   const first = minute < minutesOf(from) ? 0 : 1
   const order = weekdays.map((_, ahead) => (weekday - 1 + first + ahead) % weekdays.length)

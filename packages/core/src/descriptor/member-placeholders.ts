@@ -1,16 +1,16 @@
-// A program learns of other members through these placeholders:
+// A program gets the addresses of other members through these placeholders:
 //
 //   {members}                          the path of the file that lists them
 //   {members.peer}                     their addresses for the endpoint `peer`, with commas between them
-//   {members.peer:%id=http://%address} the same list, with each entry in this form
-//   {members.self.peer}                only this member's entry; it can have a form too
+//   {members.peer:%id=http://%address} the same list, with each entry in this format
+//   {members.self.peer}                only this member's entry; it can have a format too
 
 import type { Program } from './program.js'
 
-/** Matches a placeholder for members. It does not have the flag `g`. */
+/** Matches a `{members…}` placeholder. It does not have the flag `g`. */
 const membersPattern = /(?<!\$)\{members(?:(\.self)?\.([a-z][a-z0-9_]*)(?::([^{}]+))?)?\}/
 
-/** One placeholder for members. Without an endpoint, it stands for the file. */
+/** One parsed `{members…}` placeholder. Without an endpoint, it expands to the path of the file that lists the members. */
 export interface MembersPlaceholder {
   readonly isSelf: boolean
   readonly endpoint: string | undefined
@@ -21,12 +21,12 @@ type Commands = Pick<Program, 'endpoints' | 'volumes' | 'config'>
 
 const byProgram = new WeakMap<Commands, readonly MembersPlaceholder[]>()
 
-/** Returns the placeholders for members in all commands and variables of a program. */
+/** Returns the `{members…}` placeholders in all commands and environment variables of a program. */
 export function membersPlaceholdersOf(program: Commands): readonly MembersPlaceholder[] {
   let found = byProgram.get(program)
   if (found !== undefined) return found
   const { endpoints = {}, volumes = {}, config } = program
-  // A program's own endpoint, volume or value keeps its placeholder.
+  // If the program has its own endpoint, volume or value named `members`, the placeholder refers to that instead.
   const isTaken = [...Object.keys(endpoints), ...Object.keys(volumes), ...config].includes('members')
   const matches = isTaken ? [] : [...JSON.stringify(program).matchAll(new RegExp(membersPattern, 'g'))]
   found = matches.map(([, self, endpoint, form]) => ({ isSelf: self !== undefined, endpoint, form }))
@@ -34,7 +34,7 @@ export function membersPlaceholdersOf(program: Commands): readonly MembersPlaceh
   return found
 }
 
-/** Replaces each placeholder for members in a text. */
+/** Replaces each `{members…}` placeholder in a text with the result of `valueOf`. */
 export function fillMembers(text: string, valueOf: (placeholder: MembersPlaceholder) => string): string {
   return text.replace(new RegExp(membersPattern, 'g'), (_, self?: string, endpoint?: string, form?: string) =>
     valueOf({ isSelf: self !== undefined, endpoint, form })

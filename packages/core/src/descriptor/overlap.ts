@@ -1,5 +1,5 @@
-// With `overlap`, the authors allow a release to run at the same time as the one before it. This file has the conditions that a descriptor
-// shows. The driver of programs adds those that only a peer knows.
+// With `overlap`, the authors allow a release to run at the same time as the previous release. This file checks the conditions that follow
+// from the descriptor. The program driver checks those that depend on the peer.
 
 import { grantsOf } from './container.js'
 import { membersPlaceholdersOf } from './member-placeholders.js'
@@ -10,7 +10,7 @@ type Declared = Omit<Program, 'files' | 'processes'> & {
   readonly processes?: Readonly<Record<string, Pick<Program, 'image' | 'run' | 'env'>>> | undefined
 }
 
-/** Says why a program cannot run beside another release. The words continue a sentence: "version 2 …". */
+/** Returns why a program cannot run at the same time as another release, or undefined if it can. The text continues the sentence "version 2 …". */
 export function obstacleToOverlap(program: Declared): string | undefined {
   const endpoints = endpointsOf(program)
   const [folder] = foldersOf(program)
@@ -26,11 +26,11 @@ export function obstacleToOverlap(program: Declared): string | undefined {
   if (direct !== undefined) return `has the ${direct.kind} endpoint ${direct.name}`
   if (grantsOf(program, 'outside').length > 0) return "uses the machine's network or devices"
   if (fixed !== undefined) return `has the fixed port ${fixed.port ?? ''}, and its command lacks {${fixed.name}}`
-  // The peer could not tell which release has made a call, and so which contract the call has.
+  // If both releases called other members, the peer could not tell which release has made a call, and so which contract the call uses.
   return membersPlaceholdersOf(program).length > 0 ? 'calls other members' : undefined
 }
 
-/** Whether the program learns where the data folder is: by the placeholder `{data}`, or by a mount of an image. */
+/** Whether the program has access to the data folder, through the placeholder `{data}` or through a mount of an image. */
 export function getsDataFolder(program: Declared): boolean {
   const mounts = imagesOf(program).flatMap(each => Object.values(each.mounts ?? {}))
   return names(program, 'data') || mounts.some(each => each.volume === 'data')

@@ -22,7 +22,7 @@ const port = z.int().min(1).max(65535)
 const ready = z.union([z.string().regex(/^(port|\/[!-~]{0,500})$/, readyForms), z.literal('grpc'), command], readyForms)
 const check = z.union([z.string().regex(/^\/[!-~]{0,500}$/, checkForms), command], checkForms)
 
-/** Volumes or endpoints by name. Each name is also a placeholder in commands. */
+/** Builds the schema for volumes or endpoints by name. Each name is also a placeholder in commands. */
 function named<T extends z.ZodType>(entry: T) {
   const names = 'must be a name in lower case such as media, and not data, node or previous'
   return z
@@ -42,7 +42,7 @@ const imageMount = z.strictObject({
   readOnly: z.boolean().optional()
 })
 
-/** What a container image says besides its command and its environment. */
+/** The settings of a container image, other than its command and its environment. */
 const image = z.strictObject({
   /** The digest of the image's manifest or index, as its registry shows it. */
   digest: z.string().regex(/^sha256:[0-9a-f]{64}$/),
@@ -51,14 +51,17 @@ const image = z.strictObject({
   /** The user and the group that the process sees as its own. Default: root. */
   uid: z.int().min(0).max(65_535).optional(),
   gid: z.int().min(0).max(65_535).optional(),
-  /** Default: SIGTERM. */
+  /** The signal that stops the process. Default: SIGTERM. */
   stopSignal: z
     .string()
     .regex(/^SIG[A-Z0-9]{2,10}$/)
     .optional(),
-  /** The volume at each path of the image. `data` is the data folder. Without a volume, the image's own file is there, read-only. */
+  /**
+   * The volume that is mounted at each path of the image. `data` is the data folder. An entry without a volume keeps the image's own file
+   * at that path, read-only.
+   */
   mounts: z.record(absolutePath, imageMount).optional(),
-  /** Absent if Instar 0.3.0 has built the release. Its image runs as one user. */
+  /** Absent if Instar 0.3.0 has built the release. Such an image runs with a single user. */
   container: containerSchema.optional()
 })
 
@@ -74,13 +77,13 @@ const endpoint = z.strictObject({
   ready: ready.optional(),
   /** The classes whose programs may call this endpoint from other members; see `endpointsOpenTo`. */
   openTo: z.array(className).max(64).optional(),
-  /** The process that listens there. Default: the main process. */
+  /** The process that listens at this endpoint. Default: the main process. */
   process: processName.optional(),
-  /** The program is ready without this port, unless the port was open under the previous version. */
+  /** If set, the program counts as ready while this port is closed, unless the port was open under the previous version. */
   optional: z.literal(true).optional()
 })
 
-/** The fields of each process. A program has them too, for its main process. */
+/** The fields of each process. A program has the same fields, which describe its main process. */
 const processFields = z.strictObject({
   /** The id of the bundle with the program's files, for each platform such as `linux-x64`. The key `any` covers all other platforms. */
   files: z
@@ -92,7 +95,10 @@ const processFields = z.strictObject({
     .refine(files => Object.keys(files).length > 0 && Object.keys(files).length <= 16, 'name 1 to 16 platforms'),
   /** The command that starts the program. */
   run: command,
-  /** The health check besides those of the endpoints: an HTTP path or `grpc` at the main endpoint, or a command. `port` adds no check. */
+  /**
+   * A health check in addition to the endpoints' checks: an HTTP path or `grpc` at the main endpoint, or a command. The value `port` adds
+   * no check.
+   */
   ready: ready.optional(),
   /** How long the program may take to stop before it is killed. */
   stopMs: timeLimitMs.optional(),
@@ -102,14 +108,14 @@ const processFields = z.strictObject({
   env: z.record(variableName, z.string().regex(/^[^\0]{0,10000}$/)).optional(),
   /** Present if `files` are a container image. They are then the root of the sandbox. */
   image: image.optional(),
-  /** Further host names of the process in a private network. */
+  /** Additional host names of the process in a private network. */
   aliases: z.array(processName).max(16).optional(),
   /** The processes that must be ready, or have run once, before this one starts. */
   after: z.array(processName).max(16).optional()
 })
 
 const furtherProcess = processFields.partial({ files: true }).extend({
-  /** Whether the process runs to its end at each start of the program, and must exit with 0. */
+  /** Whether this is a one-off process: it runs at each start of the program, and must exit with 0. */
   once: z.boolean().optional()
 })
 
@@ -118,18 +124,18 @@ const config = z.array(valueName).max(100)
 const programFields = processFields.extend({
   /** The name of the main process, which `run` starts. Migrations and all other commands of the program see its files. Default: `main`. */
   name: processName.optional(),
-  /** The further processes. One without `files` has the files, the image and the environment of the main process. */
+  /** The processes other than the main one. A process without `files` inherits the files, the image and the environment of the main process. */
   processes: z
     .record(processName, furtherProcess, 'must be a host name such as worker')
     .refine(processes => Object.keys(processes).length <= 16, 'name at most 16')
     .optional(),
-  /** Whether the processes share a network of their own, into which only the endpoints lead. Images always have one. */
+  /** Whether the processes share a private network, which is reachable from outside only through the endpoints. Images always have one. */
   privateNetwork: z.boolean().optional(),
   /** The names of the configuration values that the program receives. */
   config,
   /** Those names in `config` that an operator need not set. Their placeholders can have a default, as in `{NAME:-text}`. */
   optionalConfig: config.optional(),
-  /** What the author has chosen instead of the settings of an image. Only the next release reads it, to inherit these choices. */
+  /** The settings with which the author has overridden those of an image. Only the next release reads them, to inherit the overrides. */
   chosen: z
     .strictObject({
       run: command,
@@ -148,7 +154,10 @@ const programFields = processFields.extend({
    * the rehearsal. Default: true.
    */
   rehearse: z.union([z.boolean(), command]).optional(),
-  /** Whether the program is a member of a cluster. Such a program never runs on a copy of its directory, which would forget its votes. */
+  /**
+   * Whether the program is a member of a cluster. Such a program never runs on a copy of its directory, because it could lose votes that it
+   * has already cast.
+   */
   replicated: z.boolean().optional(),
   /** A second check of a replicated program, which passes only when the member has the current data of its cluster. */
   caughtUp: check.optional(),
@@ -162,12 +171,12 @@ const programFields = processFields.extend({
   volumes: named(volume).optional(),
   /** The command that runs after the data was restored, before the program starts. */
   afterRestore: command.optional(),
-  /** The folder with the steps: a path inside the release, or an absolute path in the main image. */
+  /** The folder with the migration steps: a path inside the release, or an absolute path in the main image. */
   migrations: z
     .string()
     .regex(/^(?!(.*\/)?\.\.(\/|$))[^\0{]{1,500}$/, 'must be a folder inside the release')
     .optional(),
-  /** The command that runs at each upgrade after the steps, and before the first start on new data. */
+  /** The command that runs at each upgrade after the migration steps. It also runs before the program first starts on new data. */
   onUpgrade: command.optional(),
   /** The transform: a command that converts the previous version's directory. */
   migrate: command.optional(),
@@ -188,11 +197,11 @@ export type Program = Readonly<z.infer<typeof programFields>>
 export type ProgramPlan = Omit<Program, 'files' | 'processes'> & {
   readonly bundle: string
   readonly processes?: Readonly<Record<string, FurtherProcess & { readonly bundle?: string }>> | undefined
-  /** The bundle of the release before this one, for steps, or if a command of the upgrade names `{previous}`. */
+  /** The bundle of the previous release. Present if there are migration steps, or if a command of the upgrade uses `{previous}`. */
   readonly previous?: string
   /** The time limit for one check, if the operator has raised it. */
   readonly checkMs?: number
-  /** Set in an upgrade to containers from a release without them. The files in the volumes then get their owners. */
+  /** Set in an upgrade from a release without containers to one with containers. The peer then sets the owners of the files in the volumes. */
   readonly setsOwners?: true
 }
 
@@ -204,7 +213,7 @@ type Process = FurtherProcess & { readonly name: string; readonly isMain: boolea
 /** A process as one peer runs it. */
 export type ProcessPlan = Process & Pick<ProgramPlan, 'bundle'>
 
-/** Returns all processes of a program. Each stands behind those that it names in `after`. */
+/** Returns all processes of a program in start order: each process comes after those that it lists in `after`. */
 export function processesOf(program: ProgramPlan): ProcessPlan[]
 export function processesOf(program: Program): Array<Process & Pick<Program, 'files'>>
 export function processesOf(program: Program | ProgramPlan): Process[] {
@@ -241,7 +250,7 @@ export function withDependencies<P extends Process>(wanted: readonly P[], all: r
   return ordered
 }
 
-/** Whether a process has a check that says more than an open port. */
+/** Whether a process has its own readiness check, beyond the default check for an open port. */
 export function hasOwnCheck({ ready = 'port' }: Pick<Process, 'ready'>): boolean {
   return ready !== 'port'
 }
@@ -257,7 +266,7 @@ export function bundlesOfProgram(program: ProgramPlan): string[] {
   return [...new Set(bundles)].filter(each => each !== undefined)
 }
 
-/** The files of one process for one platform. */
+/** The bundle with the files of one process for one platform. */
 export interface ProcessFiles {
   /** Absent if the program has only one process. */
   readonly process?: string
@@ -265,7 +274,7 @@ export interface ProcessFiles {
   readonly bundle: string
 }
 
-/** Lists the bundles of a program for all platforms. A process that has the files of the main process is left out. */
+/** Lists the bundles of a program for all platforms. It omits processes that share the files of the main process. */
 export function filesOfProgram(program: Pick<Program, 'files' | 'name' | 'processes'> | undefined): ProcessFiles[] {
   const { files = {}, name = 'main', processes } = program ?? {}
   return [[processes && name, { files }] as const, ...Object.entries(processes ?? {})].flatMap(([process, own]) =>
@@ -273,7 +282,10 @@ export function filesOfProgram(program: Pick<Program, 'files' | 'name' | 'proces
   )
 }
 
-/** Returns the bundle of an earlier program that these files replace. A process with a new name is compared with the main process. */
+/**
+ * Returns the bundle that an earlier release of the program had for the same process and platform. For a new process name, it returns the
+ * bundle of the main process.
+ */
 export function replacedBundle(earlier: Program, { process, platform }: ProcessFiles): string | undefined {
   return bundleForPlatform(processesOf(earlier).find(each => each.name === process) ?? earlier, platform)
 }
@@ -336,7 +348,7 @@ function flawOfProcesses(program: Program): string | undefined {
 /** A port on which a program listens. */
 export type Endpoint = Readonly<z.infer<typeof endpoint> & { name: string }>
 
-/** The name of the endpoint that gets the routes of the contract, and the callers of `--http` and `--tcp`. */
+/** The name of the main endpoint. It receives the routes of the contract, and the callers of `--http` and `--tcp`. */
 export const mainEndpoint = 'port'
 
 /** Returns the endpoints of a program. A worker has none. */
@@ -346,13 +358,13 @@ export function endpointsOf({
   return Object.entries(endpoints).map(([name, each]) => ({ ...each, name }))
 }
 
-/** Whether a program may be a worker that lacks `--endpoint none`: it has the default endpoint, but no command or check names its port. */
+/** Whether a program may be a worker whose author forgot `--endpoint none`: it has the default endpoint, but no command or check uses its port. */
 export function mayBeWorker({ endpoints, run, ready }: Pick<Program, 'endpoints' | 'run' | 'ready'>): boolean {
   if (endpoints !== undefined || (typeof ready === 'string' && ready !== 'port')) return false
   return ![run, ready ?? []].flat().some(word => /\{port\}|\$\{?PORT\b/.test(word))
 }
 
-/** Whether callers reach the program itself at this endpoint, instead of the peer. */
+/** Whether callers connect directly to the program at this endpoint, without passing through the peer. */
 export function isDirect({ kind }: Pick<Endpoint, 'kind'>): boolean {
   return kind === 'direct' || kind === 'udp'
 }
@@ -384,12 +396,12 @@ export function bundleForPlatform({ files }: Pick<Program, 'files'>, platform: s
   return files[platform] ?? files['any']
 }
 
-/** Returns how long the checks of the service must pass before it counts as up in its group. */
+/** Returns how long the checks of the service must keep passing before its group counts the member as available. */
 export function caughtUpMsOf(upgrade: { readonly program?: Omit<Program, 'files'> | undefined } | undefined): number {
   return upgrade?.program?.caughtUpMs ?? (upgrade?.program?.replicated === true ? 10_000 : 0)
 }
 
-/** Says what is wrong with the description of a program. Returns undefined if the description is valid. */
+/** Validates the description of a program. Returns the first problem, or undefined if the description is valid. */
 export function flawOfProgram(program: unknown): string | undefined {
   const [issue] = programSchema.safeParse(program).error?.issues ?? []
   if (issue?.code === 'unrecognized_keys' && issue.path.length === 0 && issue.keys.includes('port'))
@@ -412,8 +424,8 @@ export function rehearsalCommandOf({
 }
 
 /**
- * Checks that an upgrade never runs a replicated program on a copy of its directory. Returns the problem in words, or undefined if there is
- * none.
+ * Checks that an upgrade never runs a replicated program on a copy of its directory. Returns a description of the problem, or undefined if
+ * there is none.
  */
 export function flawOfReplicated(upgrade: {
   readonly program?: Program | undefined
@@ -433,8 +445,8 @@ export const readyMsDefault = 60_000
 /** How long a program may take to stop, unless its author has set `stopMs`. */
 export const stopMsDefault = 10_000
 
-/** The id of the generated module that a program has if its author has written none. That module has no routes. */
+/** The id of the bundle with the default module, which a program gets if its author has written no module. That module has no routes. */
 export const routelessBundleId = '3325395479c84b28b8730d02cb103e0acadb9722e23f1d24175824b5cb359375'
 
-/** Every sandbox has a release at the same path, so software that stores its own path can be built for it. */
+/** The path at which every sandbox mounts the release. It is fixed, so that software which hard-codes its installation path can be built for it. */
 export const releasePath = '/instar/release'

@@ -3,16 +3,15 @@ import type { ClassUpgrade } from './descriptor.js'
 /** A feature of Instar 0.2.0 that this release does not run. Descriptors that use it still parse, because a history may contain them. */
 export interface RemovedFeature {
   readonly what: string
-  /** What the authors can do, as a clause. */
+  /** What the authors can do instead, as a clause for an error message. */
   readonly instead: string
 }
 
 type Code = Pick<ClassUpgrade, 'state' | 'program'>
 
 /**
- * Returns the removed feature that a peer needs to run this class, and to upgrade to it or roll back from it.
- *
- * @param before the class that the upgrade replaces. Without it, only the new class counts.
+ * Returns the removed feature, if any, that a peer would need to run this class, to upgrade to it or to roll back from it.
+ * @param before the class that the upgrade replaces. If it is omitted, only the new class is checked.
  */
 export function removedFeatureOf(
   upgrade: Code & Pick<ClassUpgrade, 'transform' | 'back' | 'migrations'>,

@@ -1,34 +1,37 @@
 /** This release of Instar. A test compares it with every `package.json`. */
 export const instarVersion: string = '0.5.0'
 
-/** Returns the first release that has the same formats and features as this one. Releases that differ in the last number only fix faults. */
+/**
+ * Returns the first release of this release's series, such as `0.4.0` for `0.4.2`. Releases of one series have the same formats and
+ * features, and differ only in bug fixes.
+ */
 export function seriesOf(release: string): string {
   return `${release.split('.', 2).join('.')}.0`
 }
 
 /**
- * The releases that can run a descriptor of this release, unless it uses one of the `features`. Peers that have not updated must keep
- * getting the service's releases. So raise this only if bundles need a newer host, and never above the series before this one.
+ * The oldest Instar that a newly built descriptor requires, unless it uses one of the `features`. Peers with an older Instar must keep
+ * getting the service's releases. So raise this only if bundles need a newer host, and never above the previous series.
  */
 export const builtRuntime = '>=0.3.0'
 
-/** The abilities that a bundle can need from its host, and that older releases lack. A class upgrade lists them in `uses` (§16). */
+/** The host features that a bundle can require, and that older releases of Instar lack. A class upgrade lists them in `uses` (§16). */
 export const capabilities = [
   // The gateway serves the assets in the bundle.
   'assets',
-  // The host knows the options of derived code: `inputs`, `startsEmpty` and `setsAside`.
+  // The host supports the options of derived code: `inputs`, `startsEmpty` and `setsAside`.
   'derivation',
-  // The host has `ctx.header`, `ctx.setHeader` and `ctx.redirect`, and refuses foreign web pages.
+  // The host has `ctx.header`, `ctx.setHeader` and `ctx.redirect`, and refuses requests from web pages of other origins.
   'headers',
   // The host has `ctx.isShadow`.
   'isShadow',
   // The host has `ctx.randomBytes` and `ctx.randomUUID`.
   'randomBytes',
-  // A twin's shadow ignores queued calls and timers.
+  // When a twin repeats a command of the other version, the host does not repeat its queued calls and timers.
   'repeatedEffects'
 ] as const
 
-/** An ability that a bundle needs from its host. */
+/** A host feature that a bundle requires. */
 export type Capability = (typeof capabilities)[number]
 
 /** Whether a release comes after another one. False if either text is not a release. */
@@ -36,7 +39,10 @@ export function isLaterRelease(release: string, other: string): boolean {
   return canRun(`>=${other}`, release) && !canRun(`>=${release}`, other)
 }
 
-/** Whether a release is more than one series ahead of another. It then need not read the data of that release, or talk to it. */
+/**
+ * Whether a release is more than one series (minor version) ahead of another. It then need not be compatible with the other release's data
+ * or protocol.
+ */
 export function skipsSeries(release: string, other: string): boolean {
   const [major = 0, minor = 0] = other.split('.').map(Number)
   return isLaterRelease(seriesOf(release), `${major}.${minor + 1}.0`) && seriesOf(release) !== `${major + 1}.0.0`
@@ -50,7 +56,7 @@ export function isNewerInstar(release: string): boolean {
 /** Matches the minimum Instar release that a version requires, for example `>=0.3.0` (§16). */
 export const runtimePattern = /^>=(\d{1,5})\.(\d{1,5})\.(\d{1,5})$/
 
-/** Whether a release of Instar is new enough. Pre-release tags are ignored. */
+/** Whether a release of Instar meets a requirement such as `>=0.3.0`. Pre-release tags are ignored. */
 export function canRun(runtime: string, instar: string): boolean {
   return isAtLeast(instar, runtimePattern.exec(runtime)?.slice(1).map(Number))
 }

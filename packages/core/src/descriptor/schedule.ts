@@ -78,11 +78,14 @@ const strategySchema = z.discriminatedUnion('type', [
 /** Defines when peers upgrade: as the strategy allows, or after the deadline unless failures have paused the roll-out (R16). */
 export const scheduleSchema = z.strictObject({
   strategy: strategySchema,
-  /** The last member of a group waits for an approval, or until the others have been up for this many milliseconds (§3). */
+  /**
+   * Before the last member of a group upgrades, it waits for an approval, or until the other members have been up for this many
+   * milliseconds (§3).
+   */
   beforeLast: z.union([z.literal('approval'), durationUpTo(30).min(1)]).optional(),
   /**
    * After this time, a peer upgrades even if the strategy says to wait. The trust, health and limit checks still apply (§1). Each peer
-   * adds the time that passed from the descriptor's `createdAt` until the peer was ready.
+   * extends the deadline by the time between the descriptor's `createdAt` and the moment when the peer was ready.
    */
   deadline: isoTime,
   /** Peers that have not upgraded by the deadline spread their upgrades over this period (R16). */

@@ -25,7 +25,10 @@ export function channelsOf({ channels }: Pick<WithSourceVersions, 'channels'>): 
   return channels === undefined ? [stableChannel] : Object.keys(channels).sort()
 }
 
-/** Returns the version that this one follows in a channel. For a channel that does not get it, the stable channel counts, or the oldest base. */
+/**
+ * Returns the version that precedes this one in a channel. If the channel does not get this version, it returns the predecessor in the
+ * stable channel, or else the oldest predecessor.
+ */
 export function baseOf(
   { version, channels, supersedes }: Omit<WithSourceVersions, 'classes'>,
   channel = stableChannel
@@ -35,15 +38,15 @@ export function baseOf(
   return (own === undefined ? undefined : channels[own]) ?? Math.min(...Object.values(channels))
 }
 
-/** Returns the versions whose changes this version contains: those that it follows, and those that it includes. */
+/** Returns the versions whose changes this version contains: its predecessor in each channel, and the versions in `includes`. */
 export function parentsOf(descriptor: Omit<WithSourceVersions, 'classes'>): readonly number[] {
   const bases = channelsOf(descriptor).map(channel => baseOf(descriptor, channel))
   return [...new Set([...bases, ...(descriptor.includes ?? [])])]
 }
 
 /**
- * Returns the versions from which peers can upgrade directly to this version, in descending order (§4). There are several if the
- * descriptor supersedes other versions, or takes in peers from other channels.
+ * Returns the versions from which peers can upgrade directly to this version, in descending order (§4). There are several if the descriptor
+ * supersedes other versions, or has upgrades from the versions of other channels.
  */
 export function sourceVersionsOf(descriptor: WithSourceVersions): readonly number[] {
   const { version, channels, supersedes, classes } = descriptor
@@ -51,7 +54,10 @@ export function sourceVersionsOf(descriptor: WithSourceVersions): readonly numbe
   return [...new Set([...parentsOf(descriptor), ...supersedes, ...further])].sort((a, b) => b - a)
 }
 
-/** Checks the fields for channels. Only a release for the stable channel may bring a new contract, so contracts stay in one line (§4). */
+/**
+ * Validates the channel fields of a descriptor. Only a release for the stable channel may change a contract, so that the history of
+ * contracts never branches (§4).
+ */
 export function flawOfChannels(descriptor: WithSourceVersions): string | undefined {
   const { version, channels, includes, classes } = descriptor
   if (channels === undefined) return includes && '`includes` needs `channels`'

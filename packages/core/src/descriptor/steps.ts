@@ -1,32 +1,35 @@
 import * as z from 'zod'
 import { className } from './fields.js'
 
-/** The most steps that one list of a release can name. */
+/** The maximum number of migration steps in one list of a release. */
 export const stepsMax = 1000
 
-/** The form of a step's file name. */
+/** Matches the file name of a migration step. */
 const stepFilePattern = /^[A-Za-z0-9][\w.+-]{0,119}$/
 
 const fileName = z.string().regex(stepFilePattern)
 const stepName = z.union([fileName, z.string().regex(/^version [1-9]\d{0,6}$/)])
 
-/** What a release says about the steps of one program. It holds for all class upgrades to that program. */
+/** The migration steps that a release declares for one program. They apply to all class upgrades to that program. */
 export const stepsSchema = z.strictObject({
   className,
-  /** The steps in the folder `migrations`, each with the start of its file's hash. The release needs them. */
+  /** The required steps in the folder `migrations`, each with a prefix of its file's hash. */
   files: z.record(fileName, z.string().regex(/^[0-9a-f]{8}$/)),
-  /** The steps that the release needs, although their files are gone. */
+  /** The steps that the release still requires, although their files were deleted. */
   gone: z.array(stepName).max(stepsMax),
-  /** The steps that the release reads, but does not need. */
+  /** The optional steps: the release can run on data to which they were applied, but does not require them. */
   accepted: z.array(stepName).max(stepsMax),
-  /** The answers of `--had`: for a file, the earlier name under which data records it. */
+  /** The renamed steps, as the author gave them with `--had`. Maps each file to the earlier name under which existing data records the step. */
   had: z.record(fileName, stepName)
 })
 
-/** The steps that a release needs and reads. */
+/** The migration steps that a release requires, and those that it only accepts in existing data. */
 export type Steps = Readonly<Omit<z.infer<typeof stepsSchema>, 'className'>>
 
-/** Returns the step for a migration that Instar 0.3.0 has published. All data has had the step of version 1. */
+/**
+ * Returns the step name for a migration that was published with Instar 0.3.0, such as `version 3`. The step of version 1 counts as applied
+ * to all data.
+ */
 export function stepOfVersion(version: number): string {
   return `version ${version}`
 }
@@ -36,7 +39,7 @@ export function isStepFile(name: string): boolean {
   return stepFilePattern.test(name)
 }
 
-/** Returns the name under which data records a step. */
+/** Returns the name under which the data records a step as applied. For a renamed step, that is its earlier name. */
 export function recordedName({ had }: Pick<Steps, 'had'>, name: string): string {
   return (Object.hasOwn(had, name) ? had[name] : undefined) ?? name
 }
@@ -46,23 +49,26 @@ export function neededSteps({ files, gone }: Steps): string[] {
   return sortSteps([...Object.keys(files), ...gone])
 }
 
-/** Returns the record of new data for a release. Each peer that runs the release has at least these steps. */
+/**
+ * Returns the steps that are recorded as applied when a release creates new data. Each peer that runs the release has applied at least
+ * these steps.
+ */
 export function leastRecord(steps: Steps): string[] {
   return sortSteps(neededSteps(steps).map(each => recordedName(steps, each))).filter(each => each !== stepOfVersion(1))
 }
 
-/** Returns the recorded steps on which a release may start. */
+/** Returns all steps that may have been applied to data on which this release starts: the required steps and the accepted ones. */
 export function readableSteps(steps: Steps): string[] {
   return [...leastRecord(steps), ...steps.accepted]
 }
 
-/** Returns the needed steps that data with this record lacks, in their order. */
+/** Returns the required steps that have not been applied yet, in their order. `record` lists the applied steps. */
 export function missingSteps(steps: Steps, record: readonly string[]): string[] {
   const had = new Set([stepOfVersion(1), ...record])
   return neededSteps(steps).filter(each => !had.has(each) && !had.has(recordedName(steps, each)))
 }
 
-/** Sorts names and drops duplicates. Numbers count by their value, so `9-a` comes before `10-b` in every locale. */
+/** Sorts names and drops duplicates. Numbers are compared by value, so `9-a` comes before `10-b` in every locale. */
 export function sortSteps(names: readonly string[]): string[] {
   return [...new Set(names)]
     .map(name => ({ name, key: `${name.replace(/\d+/g, digits => digits.padStart(30, '0'))} ${name}` }))
@@ -70,7 +76,7 @@ export function sortSteps(names: readonly string[]): string[] {
     .map(each => each.name)
 }
 
-/** Names steps in a sentence, as in `the steps 1-a, 2-b`. It leaves out the middle of a long list. */
+/** Formats step names for use in a sentence, as in `the steps 1-a, 2-b`. It leaves out the middle of a long list. */
 export function stepWords(names: readonly string[]): string {
   const all = names.map(each => (isStepFile(each) ? each : `"${each}"`))
   const shown = all.length > 8 ? [...all.slice(0, 4), `${all.length - 6} more`, ...all.slice(-2)] : all

@@ -90,7 +90,10 @@ function overlapWords(upgrade: Parameters<typeof upgradeWords>[0], name: string)
   return `the program uses no folder; both releases RUN AT ONCE${condition}, so callers do not wait; if a peer cannot overlap them, its status says why`
 }
 
-/** A program that can overlap usually keeps its data where no snapshot covers it. A rollback then undoes none of its calls. */
+/**
+ * Describes the rollback of a release that overlaps the previous one. Such a program usually keeps its data outside of snapshots, so a
+ * rollback does not undo its writes.
+ */
 function overlapBackWords({ program, back }: Parameters<typeof upgradeWords>[0]): string | undefined {
   if (back !== 'copy' || program?.overlap !== true || obstacleToOverlap(program) !== undefined) return undefined
   return 'the old version starts again; writes of the trial to shared databases and other services STAY; its writes to an own database or into an image, if any, are UNDONE and SET ASIDE for the operator'
@@ -143,7 +146,7 @@ const queuedCallWords = '; a queued call that its receiver cannot run becomes a 
 const replicatedWords =
   '; the old program must accept the current files, and peers do NOT test this for a replicated program'
 
-/** A twin's rollback keeps the old state, which is up to date, and sets the new state aside. An extension has only one state. */
+/** Describes an exact rollback. A twin keeps its old state, which is up to date, and sets the new state aside. An extension has only one state. */
 function exactBackWords(adds: string | undefined, names: VersionNames): string {
   if (adds !== undefined)
     return `exact: all stored data is kept, but the service LOSES ${adds}; ${names.old} may refuse or overwrite stored values that it does not know`

@@ -11,9 +11,8 @@ export function foldersOf(program: WithVolumes, which: 'all' | 'rolled back' = '
 }
 
 /**
- * Says which data of a program a snapshot, a rollback or a backup covers. The words continue a sentence: "covers …".
- *
- * @param ownDatabases the databases that the operator has bound as own. Omit it if the words are for all peers
+ * Describes which data of a program a snapshot, a rollback or a backup covers. The text continues a sentence: "covers …".
+ * @param ownDatabases the databases that the operator has bound with `own:`. Omit it if the text is for all peers
  */
 export function coverageWords(program: WithVolumes, ownDatabases?: readonly string[]): string {
   const covered = ['the data folder']
@@ -28,14 +27,17 @@ export function coverageWords(program: WithVolumes, ownDatabases?: readonly stri
   return `covers ${covered.join(' and ')}, but NOT ${[...others, 'any other data'].join(' or ')}`
 }
 
-/** Returns a program in which those folders are kept too that its operator has marked with `kept.<name>`. */
+/** Returns the program with `kept` set on each folder volume that the operator has marked with `kept.<name>`. A kept folder is never copied. */
 export function withKept<P extends WithVolumes>(program: P, values: Readonly<Record<string, string | undefined>>): P {
   const marked = foldersOf(program).filter(name => values[`kept.${name}`] !== undefined)
   const kept = Object.fromEntries(marked.map(name => [name, { kind: 'folder', kept: true }]))
   return marked.length === 0 ? program : { ...program, volumes: { ...program?.volumes, ...kept } }
 }
 
-/** Compares the volumes that two releases use. An image's volume stays declared when no service mounts it, so `empty` lacks those that return. */
+/**
+ * Returns the volumes that a new release no longer uses (`dropped`), and those that start empty (`empty`). An image's volume stays declared
+ * while no service mounts it, so it does not count as empty when it is mounted again.
+ */
 export function volumeChangesOf(before: Program | undefined, after: Program): { dropped: string[]; empty: string[] } {
   const usedBy = (program: Program): string[] => {
     const mounts = processesOf(program).flatMap(each => Object.values(each.image?.mounts ?? {}))
@@ -50,7 +52,7 @@ export function volumeChangesOf(before: Program | undefined, after: Program): { 
   }
 }
 
-/** Names a volume with the paths at which images mount it, as in `media (web:/media, its folder new at loader:/out)`. */
+/** Formats a volume's name with the paths at which images mount it, as in `media (web:/media, its folder new at loader:/out)`. */
 export function describeVolume(program: Program, name: string): string {
   const places = processesOf(program).flatMap(process =>
     Object.entries(process.image?.mounts ?? {})
@@ -63,7 +65,10 @@ export function describeVolume(program: Program, name: string): string {
   return places.length === 0 ? name : `${name} (${places.join(', ')})`
 }
 
-/** Says what operators lose with a release. The author's plan and each request for an approval show these sentences. */
+/**
+ * Returns warnings about the volumes, processes and endpoints that operators lose with a release. The author's plan and each approval
+ * prompt show them.
+ */
 export function programWarnings(before: Program | undefined, after: Program | undefined): string[] {
   if (after === undefined) return []
   const { dropped, empty } = volumeChangesOf(before, after)
@@ -90,12 +95,12 @@ export function programWarnings(before: Program | undefined, after: Program | un
 /** A volume that is a database. */
 type DatabaseVolume = Exclude<NonNullable<Program['volumes']>[string], { kind: 'folder' }>
 
-/** The operator's value `database.<name>`. */
+/** The parsed configuration value `database.<name>`, with which the operator binds a database. */
 interface DatabaseBinding {
-  /** Whether only this peer's program uses the database. The peer never saves or restores any other. */
+  /** Whether only this peer's program uses the database. The peer never saves or restores a shared database. */
   readonly isOwn: boolean
   readonly url: string
-  /** The URL without its password. Only this form may stand in a command line. */
+  /** The URL without its password. Only this form may appear in a command line. */
   readonly address: string
   readonly password: string | undefined
 }
@@ -121,7 +126,7 @@ export function requiredConfigOf(
 
 /** Splits `own:<URL>` or `shared:<URL>`. Returns undefined for any other text, and if it is unclear where a password ends. */
 export function toDatabaseBinding(value = ''): DatabaseBinding | undefined {
-  // The class URL refuses forms that PostgreSQL allows, such as a user without a host.
+  // This uses a regular expression, because the class `URL` rejects forms that PostgreSQL allows, such as a user without a host.
   const form = /^(own|shared):(([a-z][\w+.-]*:\/\/)(?:([^:@/?]*)(?::([^@/]*))?@)?([^@?]*)(?:\?([^@]*))?)$/
   const [, use, url = '', scheme = '', user, secret, place = '', query] = form.exec(value) ?? []
   if (use === undefined || /[\s\0]|%00/.test(value)) return undefined
@@ -133,7 +138,7 @@ export function toDatabaseBinding(value = ''): DatabaseBinding | undefined {
   try {
     return { isOwn: use === 'own', url, address, password: encoded && decodeURIComponent(encoded) }
   } catch {
-    // The password has a % without two digits.
+    // The password contains an invalid percent escape.
     return undefined
   }
 }

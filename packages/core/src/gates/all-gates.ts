@@ -30,7 +30,10 @@ export function gatesOf(state: PeerState, progress: VersionProgress, now: Now): 
   ]
 }
 
-/** Returns the first closed gate, if there is one. The limit comes last, because a peer asks for a slot only when nothing else stops it. */
+/**
+ * Returns the first closed gate, if there is one. The limit gate comes last, because a peer requests permission to go down (a slot) only
+ * when all other gates are open.
+ */
 export function firstClosed(state: PeerState, progress: VersionProgress, now: Now): ClosedGate | undefined {
   const closed = gatesOf(state, progress, now).flatMap(gate => (gate.state.open ? [] : gate.state))
   return closed.find(({ gate }) => gate !== 'limit') ?? closed[0]

@@ -13,7 +13,7 @@ import { channelOf, getsVersion } from '../version-log/channels.js'
 import { defined } from '../primitives/defined.js'
 import type { InconclusiveTrial } from '../health/inconclusive.js'
 
-/** How many peers must report a problem to stop an upgrade, as a fraction of the admitted peers. Each class is counted separately. */
+/** The fraction of the admitted peers that must report a problem to stop an upgrade. Each class is counted separately. */
 export const stoppingShare = 0.05
 
 /**
@@ -32,9 +32,8 @@ function countPeers<Item>(
 }
 
 /**
- * Like `countPeers`, for a question about the roll-out of a version. Each channel has its own roll-out, so the question sees only the peers
- * of this peer's channel. If the version is an update of Instar, it sees all peers that take it, as one class, and with the progress of its
- * installation.
+ * Like `countPeers`, for a query about the roll-out of a version. Each channel has its own roll-out, so the query sees only the peers of
+ * this peer's channel. For an update of Instar, it sees all peers that accept updates as one class, each with its progress in that update.
  */
 export function countInRollOut<Item>(
   state: Readonly<PeerState>,
@@ -53,7 +52,7 @@ export function countInRollOut<Item>(
     const { announcement } = peer
     const there = updateProgressIn(announcement, { ...update, version })
     if (announcement.updates === undefined || isStopped(there.phase)) return undefined
-    // The peer may have skipped this release for a repair that is not known here yet.
+    // The other peer may have skipped this release for a repair that this peer does not know yet. So its commit does not count.
     const isUnproven =
       there.phase === 'committed' && announcement.newest > log.length && announcement.instar !== update.release
     const versions = [isUnproven ? { ...there, phase: 'waiting' as const } : there]
@@ -73,7 +72,7 @@ export function countInRollOut<Item>(
   })
 }
 
-/** Whether another peer takes a version of the service in the same channel as this peer. */
+/** Whether another peer takes part in the same roll-out of a service version as this peer: it follows the same channel, and gets the version. */
 export function isInRollOut(
   { log, lineage, isWithoutService }: Readonly<PeerState>,
   { announcement }: CountedPeer,
@@ -109,8 +108,9 @@ export function talliesOf(state: Readonly<PeerState>, now: Now): Tallies {
 
 /**
  * Returns the classes in which enough peers object to an upgrade to block it. The result is sorted by class and lists the objecting peers.
- * The threshold is a share of the class's admitted peers, including this peer. Silent peers are left out, because replaced machines
- * would otherwise outnumber the live ones. Each class is counted separately, so that a large class cannot outvote a small one.
+ * A peer objects if it reports a failure, for example. The threshold is a share of the class's admitted peers, including this peer. Silent
+ * peers are left out, because replaced machines would otherwise outnumber the live ones. Each class is counted separately, so that a large
+ * class cannot outvote a small one.
  *
  * @param objections a query for the objecting peers, keyed by `objectsIn`
  */
@@ -157,15 +157,18 @@ export function isAdmittedPeer(state: Readonly<PeerState>, peer: string, now: No
   return entry !== undefined && isAdmitted(state, entry, now)
 }
 
-/** Says which reported failures and inconclusive results of one version count. The health gate, the schedules and the status all use it. */
+/**
+ * Decides which reported failures and inconclusive results of one version still count after a resume. The health gate, the schedules and
+ * the status all use it.
+ */
 export interface Failures {
-  /** Changes whenever the answers can change. Use it as the `parameter` of a roster query. */
+  /** Changes whenever the results of the functions below can change. Use it as the `parameter` of a roster query, to invalidate its cache. */
   readonly parameter: unknown
   /** Whether the peer reports a failure that counts. */
   readonly hasFailed: (peer: CountedPeer) => boolean
   /** Whether the peer is live, and reports an inconclusive trial that counts. */
   readonly isInconclusive: (peer: CountedPeer) => boolean
-  /** Whether the peer reports a failure or an inconclusive result, but a resume has taken the peer out of the count. */
+  /** Whether the peer reports a failure or an inconclusive result that is ignored because of a later resume. */
   readonly isExcused: (peer: CountedPeer) => boolean
 }
 
@@ -175,16 +178,18 @@ export function failuresOf({ log, resumedHere }: Readonly<PeerState>, version: n
   const reportOf = ({ entry, announcement, objectsAs }: CountedPeer) => {
     const progress = announcedProgress(announcement, version)
     if (progress === undefined || !reportsTrouble(progress)) return 'none'
-    // A version has no code that could fail at a class that it does not change.
+    // Ignore reports from a class that the version does not change, because that class runs no new code that could fail.
     if (termsAt(log, objectsAs, version) === undefined) return 'none'
-    // The resume will also reach a peer that has caught the version. It stays in its wave until it upgrades or says that it is blocked.
+    // A signed resume will also reach the peer whose rehearsal rejected the version. That peer stays in its wave until it upgrades or
+    // announces that it is blocked.
     if (progress.isCaught === true) return resumed?.order === undefined ? 'inconclusive' : 'none'
     if (progress.isExcused === true) return 'excused'
     const report = reportsFailure(progress) ? 'failed' : 'inconclusive'
-    // An operator's resume does not end the wait for an inconclusive result, because only the authors can (promise E).
+    // An operator's local resume does not clear another peer's inconclusive result. Only the authors can do that (promise E).
     if (report === 'inconclusive' && resumed?.isByOperator === true && progress.afterResume === resumed.order)
       return report
-    // A peer that was offline learns of a resume late, possibly after the failures that have followed that resume.
+    // A peer that was offline receives a resume late, possibly after failures that happened since that resume. So a failure that names the
+    // resume always counts.
     if (resumed === undefined || (order !== undefined && progress.afterResume === order)) return report
     return (entry.troubleMonoMs.get(version) ?? Infinity) > resumed.monoMs ? report : 'excused'
   }
@@ -196,13 +201,13 @@ export function failuresOf({ log, resumedHere }: Readonly<PeerState>, version: n
   }
 }
 
-/** Selects the peers at which a version has failed, by class. */
+/** Returns a roster query for the peers at which a version has failed, grouped by class. */
 export function whoFailed(state: Readonly<PeerState>, version: number): RosterQuery<string> {
   const { parameter, hasFailed } = failuresOf(state, version)
   return { name: 'failed', version, parameter, ...byClass(hasFailed) }
 }
 
-/** Returns the part of a query that lists the ids of the matching peers, by the class in which their objections count. */
+/** Returns the part of a query that lists the ids of the matching peers, grouped by the class for which their reports count. */
 function byClass(matches: (peer: CountedPeer) => boolean): Pick<RosterQuery<string>, 'keyOf' | 'listing'> {
   return { keyOf: peer => (matches(peer) ? peer.objectsIn : undefined), listing: byId }
 }
@@ -217,7 +222,7 @@ export function inconclusivePeers(
   const select = (name: string, matches: (peer: CountedPeer) => boolean) =>
     countInRollOut(state, now, { name, version, parameter, ...byClass(matches) })
   const inconclusive = new Map(select('inconclusive', isInconclusive))
-  // No peer announces whether calls have tested an update of Instar.
+  // Skip the search for peers that passed with real calls, because peers do not announce that for an update of Instar.
   if (inconclusive.size === 0 || updateAt(state.log, version) !== undefined) return inconclusive
   const passed = select(
     'tested',
@@ -231,12 +236,15 @@ export function inconclusivePeers(
   return inconclusive
 }
 
-/** Returns the peers of this peer's class whose inconclusive trial holds the later waves. */
+/** Returns the peers of this peer's class whose inconclusive trial pauses the later waves. */
 export function inconclusiveInOwnClass(state: Readonly<PeerState>, version: number, now: Now): Sequence<string> {
   return inconclusivePeers(state, version, now).get(ownClassKey(state, version) ?? '') ?? []
 }
 
-/** Returns the fields by which other peers know whether a resume order covers a failure at this peer, or else this `doubt`. */
+/**
+ * Returns the announcement fields `afterResume` and `isExcused`. Other peers use them to decide whether a resume order covers this peer's
+ * failure or inconclusive trial (`doubt`).
+ */
 export function resumeMarksOf(
   { resumedHere }: PeerState,
   version: number,

@@ -36,7 +36,7 @@ const untried: ReadonlySet<Phase> = new Set<Phase>([
  * Failures before a `resume` are ignored. Each version has its own gate, so a failed version does not block the version that fixes it.
  */
 export function healthGate(state: PeerState, version: number, now: Now, own = state.versions.get(version)): GateState {
-  // A failed update must not keep a peer from passing its version.
+  // A failed update of Instar must not keep the service from moving past the update's version number.
   if (updateAt(state.log, version) !== undefined && !own?.isUpdate) return open
   if (own !== undefined && isFailurePhase(own.phase)) {
     const cause = own.cause ?? 'no cause is known'
@@ -58,7 +58,7 @@ export function healthGate(state: PeerState, version: number, now: Now, own = st
   return closed('health', '§1', reason, left.peers, { kind: 'condition' })
 }
 
-/** Looks for a class in which enough peers object to close the health gate, and returns those peers. */
+/** Finds a class in which enough peers match the query to close the health gate. Returns those peers, and how many peers tried the version. */
 function tooMany(state: PeerState, now: Now, objections: RosterQuery<string>) {
   const policy = trialPolicy(state, objections.version)
   for (const [key, peers] of stoppingClasses(state, now, objections)) {
@@ -68,7 +68,7 @@ function tooMany(state: PeerState, now: Now, objections: RosterQuery<string>) {
   return undefined
 }
 
-/** Selects the peers that tried the version, or object to it. */
+/** Returns a roster query for the peers that have tried the version, or that match `objections`. */
 function whoTried(log: VersionLog, objections: RosterQuery<string>): RosterQuery<string> {
   const { name, version, keyOf } = objections
   return {
@@ -85,14 +85,14 @@ function hasTried({ announcement, committed }: CountedPeer, log: VersionLog, ver
   return phase !== undefined && !untried.has(phase)
 }
 
-/** Selects the peers that have failed, or have left the version for a later one that this peer does not know. */
+/** Returns a roster query for the peers that have failed, or have left the version for a later one that this peer does not know. */
 function whoLeft(state: PeerState, version: number): RosterQuery<string> {
   const { log } = state
   const newest = newestKnown(state)
   const failed = whoFailed(state, version)
   const hasMovedOn = ({ announcement, objectsAs }: CountedPeer): boolean => {
     if (objectsAs === undefined || upgradeAt(log, objectsAs, version) === undefined) return false
-    // The root has rejected the version of a diverged peer, so no document will ever bring it.
+    // Ignore a diverged peer. The root keys have rejected the version that it runs, so this peer would wait for that version's documents forever.
     if (announcement.versions.some(each => each.phase === 'diverged')) return false
     return phaseAt(announcement, version) === 'superseded' || announcement.running.version > newest
   }
@@ -105,8 +105,8 @@ function whoLeft(state: PeerState, version: number): RosterQuery<string> {
   }
 }
 
-// Failures at other peers pause a roll-out through the schedule or through the health gate. An inconclusive trial pauses the later
-// waves of its class in the same way. The deadline ends no such pause.
+// Failures at other peers pause a roll-out through the schedule or through the health gate. An inconclusive trial pauses the later waves of
+// its class in the same way. Such a pause continues even after the deadline.
 
 /** Whether failures or inconclusive results at other peers keep this peer from upgrading to a version, or from committing it. */
 export function isPaused(state: PeerState, progress: VersionProgress, now: Now): boolean {
@@ -115,7 +115,10 @@ export function isPaused(state: PeerState, progress: VersionProgress, now: Now):
   return (!gate.open && gate.cause.kind === 'failures') || isPausedBySchedule(progress)
 }
 
-/** Whether the last decision of the schedule, or of the introduction's waves, was to wait because of failures or inconclusive results. */
+/**
+ * Whether the last decision was to wait because of failures or inconclusive results. The decision comes from the schedule, or from the
+ * waves in which peers introduce the version.
+ */
 export function isPausedBySchedule({ schedule, loading }: VersionProgress): boolean {
   return (schedule?.decision === 'wait' ? schedule.cause : loading?.wait)?.kind === 'failures'
 }
@@ -129,8 +132,8 @@ export function mayBePaused(state: PeerState, progress: VersionProgress, now: No
 }
 
 /**
- * Returns the other peers at which a version has failed, if every operator should know: the failures have paused the roll-out at some peer,
- * or are a noticeable share of a class. Otherwise the list is empty.
+ * Returns the other peers at which a version has failed, if the failures are serious enough to alert every operator. They are if they have
+ * paused the roll-out at some peer, or affect a noticeable share of a class. Otherwise the list is empty.
  */
 export function alarmingFailures(state: Readonly<PeerState>, version: number, now: Now): Sequence<string> {
   const query = whoFailed(state, version)

@@ -18,12 +18,18 @@ import { durationWords } from '../words.js'
 import { scheduleOf } from './schedule-gate.js'
 import { inSentence } from '../reason.js'
 
-/** A peer uses no grants of an older request, because their members may have failed since. The limit itself needs no clock. */
+/**
+ * A peer ignores the grants for a slot request that is older than this, because the granting members may have failed since. The group's
+ * limit itself does not depend on clocks.
+ */
 export const requestAgeMsMax = 15_000
 
 type Purpose = NonNullable<PeerState['slots']['purpose']>
 
-/** Returns what is known to keep this peer from getting a slot (R17). An open gate is no permission: only `askForSlot` gives that. */
+/**
+ * Returns a closed gate if something is known to keep this peer from getting a slot (R17). An open gate does not permit the peer to go
+ * down. Only `askForSlot` does.
+ */
 export function limitGate(state: Readonly<PeerState>, purpose: Purpose, now: Now): GateState {
   if (waitsForUpdate(state, purpose)) return updateGate
   const view = limitedView(state, purpose, now)
@@ -38,13 +44,19 @@ export function limitGate(state: Readonly<PeerState>, purpose: Purpose, now: Now
   return closed('limit', 'R17', cause === undefined ? words : inSentence(cause, clause => `${words}: ${clause}`))
 }
 
-/** Like `limitGate`, for the restart with an update of Instar. It waits for an upgrade of the service, as `waitsForUpdate` does in reverse. */
+/**
+ * Like `limitGate`, for the restart that installs an update of Instar. The update waits for a running upgrade of the service, just as an
+ * upgrade waits for an update (`waitsForUpdate`).
+ */
 export function updateLimitGate(state: Readonly<PeerState>, now: Now): GateState {
   if (!isChangingVersion(state)) return limitGate(state, 'restart', now)
   return closed('limit', 'R17', 'it waits until the upgrade of the service has ended here')
 }
 
-/** Asks the groups of this peer for a slot. If the result is open, the peer may go down in this step. Ask in each step until then. */
+/**
+ * Requests a slot, the permission to go down, from this peer's groups. If the returned gate is open, the peer may go down in this step.
+ * Otherwise call it again in each step.
+ */
 export function askForSlot({ state, now }: Turn, purpose: Purpose): GateState {
   if (waitsForUpdate(state, purpose)) return updateGate
   const view = limitedView(state, purpose, now)
@@ -66,26 +78,32 @@ export function awaitedGroup(state: Readonly<PeerState>, now: Now): FullGroup | 
   return view && fullGroupOf(view)
 }
 
-/** Names a group within a sentence. */
+/** Formats a group's name for use in a sentence. */
 export function groupWords({ group }: Group): string {
   return group === undefined ? 'the cluster' : `group ${group}`
 }
 
 const updateGate = closed('limit', 'R17', 'it waits until the trial of an update of Instar has ended here')
 
-/** Two trials at once would blame each other. The new version might also need the release that is on trial. */
+/**
+ * Whether an upgrade of the service must wait for an update of Instar. With two trials at once, a failure could be blamed on the wrong one.
+ * The new version might also need the release that is on trial.
+ */
 function waitsForUpdate(state: Readonly<PeerState>, purpose: Purpose): boolean {
   return purpose !== 'restart' && isUpdatingInstar(state) && scheduleOf(state, purpose) !== undefined
 }
 
-/** Returns undefined if no limit applies. A version that does not change the class takes no member down. */
+/** Returns this peer's view of its groups' slots, or undefined if no limit applies. A version that does not change the class needs no slot. */
 function limitedView(state: Readonly<PeerState>, purpose: Purpose, now: Now): SlotView | undefined {
   if (purpose !== 'restart' && scheduleOf(state, purpose) === undefined) return undefined
   const view = slotViewOf(state, now)
   return view?.groups.some(({ limit, members }) => limit < members.length) === true ? view : undefined
 }
 
-/** A repair of a version on trial uses the slot of that trial. */
+/**
+ * Whether the peer already counts as down, and so needs no further slot. For example, the repair of a version on trial uses the slot of
+ * that trial.
+ */
 function needsNoSlot(state: Readonly<PeerState>, purpose: Purpose, now: Now): boolean {
   return isOutOfService(state, now) || (purpose !== 'restart' && isChangingVersion(state))
 }
@@ -103,7 +121,7 @@ const obstacleWords: Readonly<Record<Obstacle, string>> = {
   silent: 'not answering'
 }
 
-/** Explains the limit of 0, which applies to replicas that the signed groups leave out. */
+/** Explains why a replica that no signed group contains has the limit 0, and how to fix that. */
 export function leftOutWords({ members }: Group): string {
   return `no signed group contains ${namePeers(members)}, unlike the other replicas: add each replica to the group of its cluster with \`instar member group\``
 }
@@ -124,7 +142,10 @@ export function membersBefore({ self, others }: SlotView, { members }: Group, ve
   return members.filter(peer => peer !== self.peer && (others.get(peer)?.running ?? 0) < version)
 }
 
-/** Returns what the authors demand before the last member of a group upgrades. The operator's approval meets both kinds of demand. */
+/**
+ * Returns what the last member of a group must wait for before it upgrades: an approval, or a time in milliseconds. The operator's approval
+ * ends both kinds of wait.
+ */
 export function beforeLastOf(state: Readonly<PeerState>, version: number): number | 'approval' | undefined {
   const demand = isWaived(state.versions.get(version), 'risk') ? undefined : scheduleOf(state, version)?.beforeLast
   return demand === 'approval' && effectivePolicy(state).approve ? undefined : demand
@@ -144,13 +165,19 @@ function lastMemberGate(state: Readonly<PeerState>, view: SlotView, version: Pur
   return closed('limit', '§3', `${waits} until the others have been up for ${durationWords(demand)}, or ${approval}`)
 }
 
-/** Members that are out of service ask for no slot, and so could all go at once. Of these, the one with the highest id counts as the last. */
+/**
+ * Whether another member will upgrade after this one, which is out of service. Such members request no slot, and so could all upgrade at
+ * once. To prevent that, the one with the highest id counts as the last.
+ */
 function staysLonger({ self, others }: SlotView, peer: string): boolean {
   const standing = others.get(peer)?.slot.standing
   return standing === 'up' || standing === 'behind' || peer > self.peer
 }
 
-/** With a limit above 1, the last two members could go together. So a member that is not the last needs a grant from one that stays. */
+/**
+ * Whether a member that has not upgraded yet has granted this peer's request in each group. With a limit above 1, the last two members
+ * could otherwise upgrade together, and bypass the wait of the last member.
+ */
 function leavesLastMember(state: Readonly<PeerState>, view: SlotView, version: Purpose): boolean {
   if (version === 'restart' || beforeLastOf(state, version) === undefined) return true
   return view.groups.every(group => {

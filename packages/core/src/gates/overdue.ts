@@ -48,7 +48,7 @@ export function deadlineOf(state: Readonly<PeerState>, progress: VersionProgress
   const schedule = termsOf(state, progress)?.schedule
   if (!isAhead(state, progress) || schedule === undefined || comparePhases(phase, 'waiting') > 0) return undefined
   const atMs = overdueFromMs(state, schedule, version)
-  // Without a schedule, the gate ignores maintenance windows. A closed window only postpones the upgrade, and does not prevent it.
+  // Pass no schedule, so that the gate ignores maintenance windows. A closed window only postpones the upgrade, and does not prevent it.
   const policy = policyGate(state, progress, undefined, now)
   const deadline = (then: string, needsApproval = false): Deadline => ({ version, atMs, then, needsApproval })
   if (!policy.open) return deadline(`nothing changes: ${policy.reason}`)

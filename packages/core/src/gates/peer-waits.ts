@@ -28,8 +28,8 @@ export function peerWaits(state: Readonly<PeerState>, now: Now): readonly PeerWa
 }
 
 /**
- * Selects the waits that need a person: the other peer is alive, but it is blocked, or is not ready long after this peer. A peer that is
- * ready and waits for its own turn is not stuck.
+ * Selects the waits that an operator must resolve: the other peer is live, but is blocked, or is still not ready long after this peer was.
+ * A peer that is ready and only waits for its wave is not stuck.
  */
 export function stuckPeers(state: Readonly<PeerState>, now: Now, waits: readonly PeerWait[]): readonly PeerWait[] {
   const { introduceGraceMs } = state.config.timing
@@ -38,13 +38,13 @@ export function stuckPeers(state: Readonly<PeerState>, now: Now, waits: readonly
     const upgrade = state.lineage && upgradeAt(state.log, state.lineage, version)
     if (entry === undefined || upgrade === undefined || !isLive(entry)) return false
     const { readyMs = now.wallMs } = state.versions.get(version) ?? {}
-    // The last wave of an introduction comes long after the first one.
+    // A peer that is introducing the version, or waits for its wave to do so, is not stuck. The last wave comes long after the first one.
     const { phase, wait } = entry.announcement.versions.find(each => each.version === version) ?? {}
     if (phase === 'introducing' || phase === 'probation' || (phase === 'rehearsing' && wait !== undefined)) return false
     const isLate = now.wallMs - readyMs > upgrade.probationMs + introduceGraceMs
     const isBlocked = isBlockedAt(entry.announcement, version)
     const isReady = comparePhases(phaseAt(entry.announcement, version) ?? 'known', 'introduced') >= 0
-    // A ready peer is blocked by a choice of its operator, such as a hold. That is not a problem at once.
+    // If a ready peer is blocked, its operator has chosen that, for example with a hold. So it counts as stuck only once it is also late.
     return isReady ? isBlocked && isLate : isBlocked || isLate
   })
 }
@@ -62,7 +62,7 @@ function waitOf(state: Readonly<PeerState>, progress: VersionProgress, now: Now)
   if (upgrade !== undefined && loading?.wait?.kind === 'peers') {
     const untilMs = ({ announcement: { peer } }: RosterEntry): number => {
       const monoMs = (loading.waited.sinceMonoMs.get(peer) ?? now.monoMs) + introduceGraceMs + upgrade.probationMs
-      // Only a stage whose peers are all gone is awaited for longer.
+      // A wait outlasts this timeout only if all peers of a stage are gone. It then lasts until the deadline.
       return loading.decidedMonoMs > monoMs ? overdueFromMs(state, upgrade.schedule, version) : wallMsOf(monoMs)
     }
     return { ahead: loading.wait.waitsFor, untilMs }

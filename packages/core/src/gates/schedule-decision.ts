@@ -26,7 +26,7 @@ const decisionSchema = z.discriminatedUnion('decision', [
   })
 ])
 
-/** Reads the answer of an author's scheduling function from JSON. Shortens its reason to one line of 300 characters. Never throws. */
+/** Parses the JSON result of an author's scheduling function. Shortens its reason to one line of 300 characters. Never throws. */
 export function parseScheduleDecision(bytes: Uint8Array): Verdict<ScheduleDecision> {
   const json = parseBoundedJson(bytes, { bytesMax: 64 * 1024, depthMax: 2, itemsMax: 1000 })
   if (json.verdict !== 'accept') return json

@@ -38,12 +38,12 @@ export function scheduleGate(state: PeerState, progress: VersionProgress, now: N
   if (schedule === undefined) return policy
   const contact = contactGate(state, progress, now)
   if (mayBypassStrategy(state, progress, schedule, now)) return policy.open ? contact : policy
-  // Report a pause before any other reason, because other peers must learn of it.
+  // Report a paused roll-out before any other reason, because other peers must see the pause in this peer's announcement.
   if (isPausedBySchedule(progress)) return strategyGate(state, progress, now)
   if (!policy.open) return policy
   // After the deadline, this peer no longer waits for other peers. It still waits for an approval if the schedule is `manual`.
   const others = isPastDeadline(state, schedule, progress.version, now) ? open : othersServe(state, progress, now)
-  // A peer that is cut off must not blame the others for their silence.
+  // If this peer is cut off from the network, report that. The other peers only appear silent.
   if (!others.open) return contact.open ? others : contact
   const strategy = strategyGate(state, progress, now)
   if (strategy.open) return contact
@@ -58,7 +58,10 @@ export function mayBypassStrategy(state: PeerState, progress: VersionProgress, s
   return !lacksApproval(state, progress, schedule) && !mayBePaused(state, progress, now)
 }
 
-/** Whether this peer would not switch in its turn although it is ready, for example because of a hold or a missing approval. */
+/**
+ * Whether a local cause would keep this peer from switching when its wave comes, although it is ready. Examples are a hold and a missing
+ * approval.
+ */
 export function cannotTakeTurn(state: PeerState, progress: VersionProgress, now: Now): boolean {
   if (!downtimeGate(state, progress).open || isLeftOutOfGroups(state, now)) return true
   if (!execGate(state, progress, now).open) return true
@@ -130,7 +133,10 @@ export function downtimeGate(state: PeerState, progress: VersionProgress): GateS
   return closed('schedule', '§8', reason, [], { kind: 'approval' })
 }
 
-/** Blocks a rehearsal or a restart while the running program fails its `settled` check. An open gate is no permission: see `askSettled`. */
+/**
+ * Blocks a rehearsal or a restart while the running program fails its `settled` check, which means that it has work in progress. An open
+ * gate does not permit the step: the caller must still call `askSettled`.
+ */
 export function settledGate(state: Readonly<PeerState>, progress: VersionProgress, now: Now): GateState {
   const cause = state.settled.last?.cause
   if (cause === undefined || !mustSettle(state, progress, now)) return open
@@ -140,14 +146,17 @@ export function settledGate(state: Readonly<PeerState>, progress: VersionProgres
   return closed('schedule', '§1', { code: 'unsettled', words: `${busy}; ${ends}`, withOutput })
 }
 
-/** Blocks a switch while the operator runs a command in the service. A rehearsal only suspends that command. */
+/** Blocks a switch while the operator runs a command with `instar exec`. A rehearsal is not blocked, because it only suspends that command. */
 function execGate(state: Readonly<PeerState>, progress: VersionProgress, now: Now): GateState {
   if (state.hasExec !== true || !mayWaitForWork(state, progress, now)) return open
   const words = `a command of \`instar exec\` runs; the deadline or \`instar peer approve ${progress.version} --now\` ends that command`
   return closed('schedule', '§1', { code: 'unsettled', words, withOutput: words })
 }
 
-/** Whether the next step towards a version needs the running program's `settled` check. A program that does not work has no say. */
+/**
+ * Whether the running program must pass its `settled` check before the next step towards a version. A program that is down or broken cannot
+ * delay the step.
+ */
 export function mustSettle(state: Readonly<PeerState>, progress: VersionProgress, now: Now): boolean {
   const { host, settled, config } = state
   if (!traitsOf(host.plan?.object).hasSettledCheck) return false
@@ -162,8 +171,8 @@ function mayWaitForWork(state: Readonly<PeerState>, progress: VersionProgress, n
 }
 
 /**
- * Whether a version repairs or reverts one that this peer has installed, or that has failed here. At any other peer it has nothing to
- * repair, and so no reason to interrupt work.
+ * Whether a version repairs or reverts a version that this peer has installed, or that has failed here. Only such a repair is urgent enough
+ * to interrupt the service's work.
  */
 export function isRepairHere(state: Readonly<PeerState>, { version }: VersionProgress): boolean {
   const { running, versions } = state
@@ -173,9 +182,9 @@ export function isRepairHere(state: Readonly<PeerState>, { version }: VersionPro
 }
 
 /**
- * Blocks the upgrade of a peer that is connected to no other member, even after the deadline. Such a peer would miss a halt, and would take
- * all others for silent. A lapsed member waits too, because the schedules of the others no longer leave it a turn.
- * The only member of a network does not wait, and the operator can approve the upgrade.
+ * Blocks the upgrade of a peer that is connected to no other member, even after the deadline. Such a peer would miss a halt, and would
+ * consider all other peers silent. A member with an expired certificate waits too, because the other peers no longer include it in the
+ * roll-out order. The only member of a network does not wait, and the operator can approve the upgrade.
  */
 export function contactGate(state: PeerState, progress: VersionProgress, now: Now): GateState {
   const { version } = progress
@@ -209,7 +218,7 @@ export function scheduleOf(state: PeerState, version: number): Schedule | undefi
  */
 export function overdueFromMs(state: PeerState, schedule: Schedule, version: number): number {
   const place = placeOf(state.config.peer, entryOf(state.log, version).chainId)
-  // After a pause that has outlasted the deadline, the delays count from the signed resume.
+  // If the roll-out was paused until after the deadline, the peers' delays start at the signed resume instead.
   const resumed = state.resumedHere.get(version)
   const deadlineMs = postponedMs(state, version, schedule.deadline)
   const fromMs = Math.max(deadlineMs, resumed?.isByOperator === false ? resumed.wallMs : 0)
@@ -217,8 +226,8 @@ export function overdueFromMs(state: PeerState, schedule: Schedule, version: num
 }
 
 /**
- * Converts a time limit of a descriptor to this peer's wall clock time. The peer gets as much time as the authors had left when they
- * built the release, counted from when it is ready to upgrade. So slow signers and a late publication use up none of it.
+ * Converts a time limit of a descriptor to this peer's wall clock time. The limit is extended by the time between the build of the release
+ * and the moment when this peer was ready. So slow signers or a late publication do not shorten the roll-out.
  */
 export function postponedMs(state: PeerState, version: number, time: string): number {
   const progress = installationOf(state, version)
@@ -227,8 +236,8 @@ export function postponedMs(state: PeerState, version: number, time: string): nu
 }
 
 /**
- * Checks that the other peers serve the new version before this peer upgrades (§1). They must be able to answer this peer's calls, which
- * use the new version after the upgrade. The check ignores:
+ * Checks that the other peers serve the new version before this peer upgrades (§1). They must be able to serve this peer's calls, which use
+ * the new version after the upgrade. The check ignores:
  *
  * - peers that have been silent for `introduceGraceMs`;
  * - peers whose host process keeps crashing;
@@ -257,7 +266,10 @@ export function othersServe(state: PeerState, { version, readyMs }: VersionProgr
   return closed('schedule', '§1', reason, missing)
 }
 
-/** Whether a version changes no contract since the code that runs here. Other peers then answer its calls at the version that they serve. */
+/**
+ * Whether no contract has changed between the code that runs here and this version. Other peers can then handle its calls with the version
+ * that they already serve.
+ */
 function keepsContracts(state: PeerState, version: number): boolean {
   const { log, lineage, running } = state
   const since = lineage === undefined ? running : classAt(log, lineage, running).codeVersion
@@ -277,7 +289,7 @@ function isOnItsWay({ announcement }: RosterEntry, version: number): boolean {
   return !isLeftOut && !isFailurePhase(phase) && !isStopped(phase)
 }
 
-/** The reason of the short wait before each decision of a schedule. */
+/** The reason that is shown during the short wait for a schedule's decision. */
 const evaluating: Reason = { code: 'evaluating', words: 'the schedule is being evaluated' }
 
 /** Returns the schedule's latest decision. If the inputs have changed since then, the gate is closed until a new decision arrives. */

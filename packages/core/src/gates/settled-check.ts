@@ -1,4 +1,5 @@
-// A program can say "not now": its `settled` check must pass before a rehearsal, an upgrade, or the restart for an update of Instar.
+// A program can postpone an interruption while it has work in progress. Its `settled` check must pass before a rehearsal, an upgrade, or
+// the restart for an update of Instar.
 //
 // The peer runs the check only when it is about to take such a step. After a failure, `settledGate` is closed, and the peer repeats the
 // check until it passes. A job can still begin while the switch is being prepared, so the switch checks once more; see `patienceOf`.
@@ -13,15 +14,18 @@ import type { PeerState, VersionProgress } from '../state/state.js'
 import { nextEffectId, wakeAtMono, type Turn } from '../state/turn.js'
 import { isRepairHere, mustSettle } from './schedule-gate.js'
 
-/** The reason of the short wait for the result of the check. */
+/** The reason that is shown while the peer waits for the result of the `settled` check. */
 export const askingWords = 'it asks the running program whether it is settled'
 
-/** A passed check allows a step for this long. */
+/** How long a passed check stays valid. */
 const freshMs = 5000
-/** Requests whose bodies still move may delay a switch for this many times `drainMs`. */
+/** Requests that are still transferring a body may delay a switch by up to this multiple of `drainMs`. */
 const transferDrainsMax = 30
 
-/** Whether the running program allows the next step towards a version now. Starts its check if the last pass is too old. */
+/**
+ * Whether the running program has recently passed its `settled` check, or needs none, so that the next step towards a version may begin.
+ * Starts the check if the last pass is too old.
+ */
 export function askSettled(turn: Turn, progress: VersionProgress): boolean {
   const { state, now } = turn
   if (!mustSettle(state, progress, now)) return true
@@ -31,7 +35,7 @@ export function askSettled(turn: Turn, progress: VersionProgress): boolean {
   return false
 }
 
-/** Repeats a failed check while a version waits. Forgets the results when the program restarts, or when no version waits. */
+/** Repeats a failed check while a version waits. Clears the results when the program restarts, or when no version waits. */
 export function repeatSettledCheck(turn: Turn): void {
   const { state, now } = turn
   const { last, effect } = state.settled
@@ -53,7 +57,7 @@ export function recordSettledCheck({ state, now: { monoMs } }: Turn, outcome: Ch
   state.settled = { last: toLastCheck(last, outcome, monoMs), ...(!outcome.ok && { busySinceMonoMs }) }
 }
 
-/** Returns what the upgrade of a running program waits for, once the switch is prepared. A repair waits for nothing. */
+/** Returns what a prepared switch still waits for while the old program runs: active transfers and the `settled` check. A repair does not wait. */
 export function patienceOf(state: PeerState, progress: VersionProgress, now: Now): HostPlan['patience'] {
   const { host, config } = state
   if (host.status !== 'up' || !traitsOf(host.plan?.object).restartsService || isRepairHere(state, progress))

@@ -4,12 +4,12 @@ import type { SimpleStrategy, Stage, Strategy } from '../descriptor/schedule.js'
 import { namePeers } from '../state/gate.js'
 import type { WaveWait } from '../state/schedule-inputs.js'
 
-// The one order of a roll-out (§2b). `sortIntoWaves` puts the peers of a class into waves, and `waitForWave` says when a peer may start.
-// Peers go through the waves twice: first with their probations, and then with their trials.
+// Defines the order in which peers take a version (§2b). `sortIntoWaves` puts the peers of a class into waves, and `waitForWave` decides
+// when a peer may start. The same order is used twice: first for the probations, and then for the trials.
 //
 // The sandbox for scheduling functions loads this file, so it must not import any package.
 
-/** The steps that divide a class into waves. Each step divides the waves of the step before it. */
+/** The rules that divide the peers of a class into waves. Each rule subdivides the waves that the previous rule has made. */
 export type WaveOrder = ReadonlyArray<
   | Extract<SimpleStrategy, { type: 'waves' | 'rolling' }>
   | { readonly type: 'canary'; readonly stages: readonly Stage[] }
@@ -17,12 +17,12 @@ export type WaveOrder = ReadonlyArray<
 >
 
 /**
- * How far a peer is with its probation or trial.
- *
- * - `late`: the others pass the peer over, so it moves to the end of its stage.
+ * A peer's progress with its probation or trial.
+ * - `late`: the other peers no longer wait for the peer, so it moves to the end of its stage.
  * - `gone`: the peer is in no wave, for example because it is silent.
  * - `stuck`: the peer has been trying the version for too long.
- * - `inconclusive`: the peer is live, its trial is inconclusive or its rehearsal has caught the version, and no peer has passed with real calls.
+ * - `inconclusive`: the peer is live, its trial is inconclusive or its rehearsal has caught the version, and no peer has passed with real
+ *   calls.
  * - `failing`: the version has failed, but the peer has not rolled it back.
  * - `unfit`: the version has failed before the peer could start, for example in a rehearsal. That can happen long before its wave.
  */
@@ -38,40 +38,43 @@ export type WaveStatus =
   | 'failed'
   | 'unfit'
 
-/** What the order reads of a peer. */
+/** The fields of a peer that determine its wave. */
 export interface WavePeer {
   readonly peer: string
   readonly place: number
   readonly labels: Labels
   readonly groups: readonly string[]
   readonly status: WaveStatus
-  /** The failed peer because of which this peer announces a pause. */
+  /** If this peer announces that the roll-out is paused: the id of the peer whose failure caused the pause. */
   readonly pausedBy?: string | undefined
 }
 
 /**
- * How long a peer waits before it passes over peers that are not ready. Peers often become ready at almost the same time, for example when
- * their maintenance windows open. Without this wait, each of them would think that it is the first.
+ * How long a peer waits for earlier peers that are not ready, before it goes ahead of them. Peers often become ready at almost the same
+ * time, for example when their maintenance windows open. Without this wait, each of them would consider itself the first.
  */
 export const patienceMs = 30_000
 
-/** What a wave takes besides its probation or trial: the switch, and the announcements before and after it. Only estimates use this. */
+/** The time that a wave takes in addition to its probation or trial, for the switch and the announcements. Only estimates use this. */
 export const waveOverheadMs = 3000
 
 /** A wave starts when this share of the peers before it has passed. */
 export const passedShare = 0.8
-/** Stuck peers leave room for others, unless they are at least this share of all peers. */
+/** Stuck peers do not count as busy, so that other peers can go ahead, unless they make up at least this share of all peers. */
 const stuckShare = 0.05
 
 /** Waves of 1, 2, 4, … peers, up to a quarter of the class. */
 export const defaultOrder: WaveOrder = [{ type: 'waves' }]
 const conditions: ReadonlyArray<Strategy['type']> = ['window', 'at', 'whenIdle', 'afterClass']
 
-/** Returns the order in which peers upgrade. It is empty if the strategy has no waves. Conditions come on top of the default waves. */
+/**
+ * Returns the order in which peers upgrade. It is empty if the strategy has no waves. A strategy that is only a condition, such as `window`
+ * or `at`, also gets the default waves.
+ */
 export function upgradeOrderOf(strategy: Strategy): WaveOrder {
   if (strategy.type === 'firstThen')
     return [{ ...strategy, first: upgradeOrderOf(strategy.first), others: upgradeOrderOf(strategy.others) }]
-  // Each alternative has its own order. The first one with waves stands for all.
+  // Each alternative has its own order. Use the order of the first alternative that has waves.
   if (strategy.type === 'any') return upgradeOrderOf(strategy.of.find(hasWaves) ?? { type: 'eager' })
   const parts = strategy.type === 'all' ? strategy.of : [strategy]
   const others = parts.filter(({ type }) => !conditions.includes(type))
@@ -83,7 +86,7 @@ export function upgradeOrderOf(strategy: Strategy): WaveOrder {
   ]
 }
 
-/** Whether a strategy sets the pace of the whole class. Approvals and the limit of one group do not. */
+/** Whether a strategy determines how fast the whole class upgrades. `manual` does not, and neither does `rolling` for a single group. */
 function setsPace(strategy: Strategy): boolean {
   return strategy.type === 'rolling' ? strategy.group === undefined : strategy.type !== 'manual'
 }
@@ -116,7 +119,7 @@ export function introductionMs(
 
 /** Sorts the peers of one class into waves. No wave is empty. */
 export function sortIntoWaves<Peer extends WavePeer>(order: WaveOrder, peers: readonly Peer[]): Peer[][] {
-  // Switching off the only canary must not start the next stage.
+  // Keep the gone peers of a stage that has no other peers. Otherwise switching off the only canary would start the next stage.
   const deserted = stagesOf(order).filter(
     stage => !('percent' in stage) && !peers.some(each => each.status !== 'gone' && isInStage(stage, each))
   )
@@ -124,10 +127,10 @@ export function sortIntoWaves<Peer extends WavePeer>(order: WaveOrder, peers: re
   return divide(order, sortByRank(present))
 }
 
-/** A rank has two bits before the point. So a sort key with 24 more bits and an index below `indexLimit` is a safe integer. */
+/** A rank is below 4, so its integer part needs 2 bits. With 24 fraction bits and an index below `indexLimit`, a sort key is still a safe integer. */
 const [rankSteps, indexLimit] = [2 ** 24, 2 ** 26]
 
-/** Sorts by place, with late peers last. A native sort of numbers does nearly all the work, so the exact sort needs about one pass. */
+/** Sorts peers by `place`, with late peers last. A fast native sort of numeric keys comes first, so the exact sort needs only about one pass. */
 function sortByRank<Peer extends WavePeer>(peers: readonly Peer[]): Peer[] {
   const keys = new Float64Array(peers.length)
   peers.forEach((peer, index) => (keys[index] = Math.floor(Math.min(toRank(peer), 3) * rankSteps) * indexLimit + index))
@@ -143,10 +146,10 @@ function toRank({ status, place }: WavePeer): number {
 
 /**
  * Returns why a peer must wait, or undefined if it may start. A wave starts when 80 % of the peers before it have passed, and a peer starts
- * only while the current wave has room. The roll-out pauses if failures keep the next wave from ever starting, or if a
- * peer of an earlier wave is inconclusive.
- *
- * @param self `isPunctual` says that no peer can have passed it over. It then ignores what the peers behind it claim
+ * only while the current wave is not full. The roll-out pauses if failures keep the next wave from ever starting, or if a peer of an
+ * earlier wave is inconclusive.
+ * @param self this peer. Its field `isPunctual` means that no later peer can have gone ahead of it, so it ignores the progress that later
+ *   peers announce
  */
 export function waitForWave(
   order: WaveOrder,
@@ -159,7 +162,7 @@ export function waitForWave(
   for (const wave of waves) for (const each of wave) line.push(each)
   const ahead = line.slice(0, line.indexOf(own))
   const inEarlierWaves = ahead.slice(0, ahead.length - (waves.find(wave => wave.includes(own))?.indexOf(own) ?? 0))
-  // A failure and a pause must come from different peers, so that one liar cannot announce both.
+  // The failure and the pause must be announced by different peers, so that one dishonest peer cannot fake both.
   const blamed = new Set<string>()
   for (const { peer, pausedBy } of others) if (pausedBy !== undefined && pausedBy !== peer) blamed.add(pausedBy)
   const isBlamed = (each: WavePeer): boolean => blamed.has(each.peer)
@@ -175,7 +178,7 @@ export function waitForWave(
   return waits.find(each => each.kind === 'failures') ?? waits.reduce((wait, other) => narrowed(wait, other, busy))
 }
 
-/** Copies what the order reads of a peer. All copies have the same shape, which makes a decision several times faster. */
+/** Copies the fields of a peer that determine its wave. All copies have the same object shape, which makes a decision several times faster. */
 export function toWavePeer(
   { peer, place, labels, groups, pausedBy }: Omit<WavePeer, 'status'>,
   status: WaveStatus
@@ -185,7 +188,10 @@ export function toWavePeer(
 
 type Line = readonly WavePeer[]
 
-/** Peers that have begun fill the waves from the front, wherever they stand. Their claims can only add a reason to wait. */
+/**
+ * Puts the peers that have already started at the front, regardless of their position in the order. The caller also checks the normal
+ * order, so a false announcement can only add a reason to wait.
+ */
 function fillWaves(line: Line, ahead: Line, failed: Line, busy: Line): Line {
   const begun = new Set(failed.concat(busy))
   return line.filter(hasPassed).concat(
@@ -236,7 +242,10 @@ function bySize<Peer>(line: Peer[], sizeAt: (start: number) => number): Peer[][]
   return waves
 }
 
-/** Peers that match no stage come last. If no peer matches the first stage, the next peer forms it alone. */
+/**
+ * Splits peers into one wave for each stage, and a last wave for those that match no stage. If no peer matches the first stage, the next
+ * peer forms it alone.
+ */
 function byStage<Peer extends WavePeer>(line: Peer[], stages: readonly Stage[]): Peer[][] {
   const waves = Array.from({ length: stages.length + 1 }, (): Peer[] => [])
   for (const peer of line) waves.at(stages.findIndex(stage => isInStage(stage, peer)))?.push(peer)
@@ -244,7 +253,7 @@ function byStage<Peer extends WavePeer>(line: Peer[], stages: readonly Stage[]):
   return waves
 }
 
-/** Returns why a peer behind these peers must wait. Reads only the sizes of `waves`. */
+/** Returns why a peer that comes after the peers `ahead` must wait, or undefined if it need not. Only the sizes of `waves` are used. */
 function waitBehind(ahead: readonly WavePeer[], waves: readonly WavePeer[][]): WaveWait | undefined {
   let [end, passed] = [0, 0]
   let current: { readonly index: number; readonly end: number } | undefined
@@ -286,7 +295,10 @@ export function isLimitedBy({ group }: Rolling, { groups }: WavePeer): boolean {
   return group === undefined || groups.includes(group)
 }
 
-/** Waves overlap, because only 80 % must have passed. So `rolling` also counts the peers that are busy, or that go before this one. */
+/**
+ * Enforces the limit of `rolling`. Waves alone cannot, because a wave starts when only 80 % have passed. So this counts the busy peers, and
+ * the waiting peers ahead of this one.
+ */
 function waitForLimit(limit: Rolling, line: readonly WavePeer[], ahead: readonly WavePeer[]): WaveWait | undefined {
   const busy = busyAmong(line.filter(each => isLimitedBy(limit, each)))
   const inconclusive = busy.filter(isInconclusive)
@@ -305,7 +317,10 @@ function busyAmong(peers: readonly WavePeer[]): readonly WavePeer[] {
   )
 }
 
-/** An awaited peer is passed over after some time. So leave out the peers that the other wait still holds back. */
+/**
+ * Removes from a wait the peers that the other wait still holds back. Otherwise the wait for them would time out, and this peer would go
+ * ahead of them.
+ */
 function narrowed(wait: WaveWait, other: WaveWait, busy: readonly WavePeer[]): WaveWait {
   if (wait.waitsFor.every((peer, index) => peer === other.waitsFor[index])) return wait
   const free = new Set([...other.waitsFor, ...busy.map(each => each.peer)])

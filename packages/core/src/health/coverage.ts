@@ -1,12 +1,12 @@
-// The *coverage* of a release says what a peer has tested before the switch, and what it has not. The peer announces one letter for each
-// statement. Names and numbers reveal what it stores, so they leave the peer only with `shareOutput`.
+// The *coverage* of a release lists what a peer has tested before the switch, and what it has not. The peer announces only one letter for
+// each statement. The details contain names and numbers that reveal what the peer stores, so it shares them only with `shareOutput`.
 
 import * as z from 'zod'
 import { plural } from '../words.js'
 import { describeCounted, describeLoss, type DataCount } from './data-count.js'
 import { describeLeftOut, type Replay } from './replay.js'
 
-/** The reasons for a skipped replay that all peers may learn. */
+/** The reasons for skipping a replay that are safe to announce to all peers. */
 export const noReplayReasons = {
   noSample: 'no recent read was sampled since the last start',
   noQuery: 'none was sampled for this upgrade',
@@ -18,7 +18,10 @@ export const noReplayReasons = {
 
 const noReplay = 'replayed nothing, because'
 
-/** The statements, in the order of display. Their words continue the name of a peer. The letters are a wire format, so never reuse one. */
+/**
+ * All statements that a peer can make about its tests, in display order. Each text follows the name of a peer in a sentence. The letters
+ * are a wire format, so never reuse one.
+ */
 export const coverageStatements = [
   { kind: 'reads', letter: 'r', result: 'tested', words: 'compared recent reads' },
   { kind: 'entries', letter: 'e', result: 'tested', words: 'read stored entries with the new code' },
@@ -37,13 +40,16 @@ export const coverageStatements = [
   { kind: 'losses', letter: 'a', result: 'accepted', words: 'dropped data on purpose' }
 ] as const
 
-/** The name of a statement. */
+/** The id of a statement in {@link coverageStatements}. */
 export type CoverageKind = (typeof coverageStatements)[number]['kind']
 
 const detailCharactersMax = 1000
 const shownMax = 5
 
-/** Maps the kinds of a peer's statements to their words with names and numbers. A later release may send unknown kinds. */
+/**
+ * The schema of a peer's coverage. `details` maps each kind of statement to its full text, with names and numbers. A later release may send
+ * unknown kinds.
+ */
 export const coverageSchema = z.object({
   version: z.int().min(1),
   details: z.record(z.string().max(40), z.string().max(detailCharactersMax))
@@ -61,7 +67,7 @@ interface Tests {
   readonly count: DataCount | undefined
 }
 
-/** Puts the results of a rehearsal into statements. */
+/** Converts the results of a rehearsal to coverage statements. */
 export function toCoverage(version: number, { skipped, replay, count }: Tests): Coverage {
   const details: Details =
     skipped === undefined
@@ -71,7 +77,7 @@ export function toCoverage(version: number, { skipped, replay, count }: Tests): 
   return { version, details: Object.fromEntries(bounded) }
 }
 
-/** Returns the letters that a peer announces. */
+/** Encodes a coverage for an announcement, as one letter for each statement. */
 export function toCoverageLetters({ details }: Coverage): string {
   return coverageStatements.map(each => (each.kind in details ? each.letter : '')).join('')
 }

@@ -1,9 +1,9 @@
 import { toReason, wholeWords, type Reason } from '../reason.js'
 
-/** A version "keeps crashing" if it has crashed this often within this time. */
+/** A version is in a crash loop if it has crashed this many times within this period. */
 export const keepsCrashing = { times: 3, withinMs: 10 * 60_000 } as const
 
-/** After this many failed starts or exits outside any call, the host counts as unable to stay up. */
+/** After this many consecutive failed starts or exits outside a call, the host is considered unable to stay up. */
 export const loopFrom = 5
 
 /** Describes a running version that keeps crashing. */
@@ -12,7 +12,7 @@ export interface CrashLoop {
   readonly cause: Reason
 }
 
-/** The crashes that a peer remembers, whether or not a version is on trial. */
+/** The crash history of a peer's host. It is recorded whether or not a version is on trial. */
 export interface CrashCounts {
   /** The last few crashes of the running code, oldest first. */
   objectCrashes: ReadonlyArray<{ readonly monoMs: number; readonly cause: Reason }>
@@ -49,14 +49,14 @@ export function recentCrashes({ host }: Watched, monoMs: number): CrashCounts['o
   return host.objectCrashes.filter(each => each.monoMs >= monoMs - keepsCrashing.withinMs)
 }
 
-/** Returns the crash loop of a host that cannot even stay up between calls. */
+/** Returns the crash loop if the host repeatedly fails to start, or exits outside of any call. Otherwise returns undefined. */
 export function restartLoopOf({ host, config }: Watched, monoMs: number): CrashLoop | undefined {
   const { loopCrashes: crashes, lastError } = host
   if (crashes < loopFrom || lastCrashIsOver(host, config.timing.retryMaxMs, monoMs)) return undefined
   return { crashes, cause: host.loopCause ?? lastError ?? toReason('failed', 'unknown') }
 }
 
-/** Describes a crash loop in words, for people. */
+/** Describes a crash loop for the status and for announcements. */
 export function crashLoopWords({ cause }: CrashLoop): Reason {
   const words = `its ${cause.process === undefined ? 'host process' : `process ${cause.process}`} keeps crashing`
   return { code: 'crashLoop', words, withOutput: `${words}: ${wholeWords(cause)}` }

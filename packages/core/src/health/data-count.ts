@@ -1,11 +1,11 @@
-// A rehearsal counts the data on its copy, before and after the migration (docs/concepts/health.md#the-count). This file has the result.
-// Names and numbers reveal what a peer stores, so other peers learn only the kind of a loss.
+// A rehearsal counts the data in its copy of the state, before and after the migration (docs/concepts/health.md#the-count). This file
+// defines the result. Names and numbers reveal what a peer stores, so other peers receive only the kind of a loss.
 
 import * as z from 'zod'
 import type { Reason } from '../reason.js'
 import { sizeWords } from '../words.js'
 
-/** The ways in which a release can lose data, the worst first, with the words for other peers. */
+/** The ways in which a release can lose data, the worst first. Each has the text that other peers see. */
 const lossWords = {
   database: 'an image leaves a database behind',
   entries: 'entries are missing',
@@ -15,13 +15,13 @@ const lossWords = {
   variety: 'a column is reset to one value'
 } as const
 
-/** What a release loses. */
+/** The kind of data that a release loses, such as rows or files. */
 export type LossKind = keyof typeof lossWords
 
 /** All kinds of losses, the worst first. */
 export const lossKinds = Object.keys(lossWords) as LossKind[]
 
-/** Data that the copy had before the migration, and lacks after it. It contains no stored value. */
+/** Data that the rehearsal's copy had before the migration, and lacks after it. A loss has only names and counts, and no stored values. */
 export interface Loss {
   readonly kind: LossKind
   /** The name under which the authors can declare the loss, such as `comments`, `users.email` or `data/uploads`. */
@@ -42,7 +42,7 @@ export interface DataCount {
   readonly losses: readonly Loss[]
 }
 
-/** The order to count the data in a rehearsal. */
+/** A request to count the data in a rehearsal. */
 export interface CountOrder {
   /** The losses that the authors have declared for this upgrade; see `isDeclaredLoss`. */
   readonly declared: readonly string[]
@@ -60,7 +60,10 @@ export function validateDrops(drops: unknown): string | undefined {
   return 'give 1 to 200 names such as comments, users.email or data/uploads, with a * only after the beginning of a name'
 }
 
-/** Whether one of the `declared` names covers a loss. A table covers its columns, a folder its subfolders, and a final `*` any rest. */
+/**
+ * Whether one of the `declared` names covers a loss. A table covers its columns, a folder covers its subfolders, and a final `*` matches
+ * any suffix.
+ */
 export function isDeclaredLoss(declared: readonly string[], name: string): boolean {
   const whole = name + (name.includes('/') ? '/' : '.')
   return declared.some(each =>
@@ -81,7 +84,7 @@ export function listOpenLosses(count: DataCount | undefined): Loss[] {
 
 const shownMax = 3
 
-/** Puts losses into one clause. Undefined if there are none. */
+/** Describes data losses in one clause. Returns undefined if there are none. */
 export function describeLosses(losses: readonly Loss[]): Reason | undefined {
   if (losses.length === 0) return undefined
   const kinds = new Set(losses.map(each => lossWords[each.kind]))
@@ -114,7 +117,10 @@ function groupDigits(amount: number): string {
   return String(amount).replace(/\B(?=(\d{3})+$)/g, ',')
 }
 
-/** Whether a table, a path or a collection of entries holds data that good releases often purge. */
+/**
+ * Whether the name of a table, a path or a collection suggests temporary data, such as sessions or caches. Correct releases often purge
+ * such data.
+ */
 export function isTransient(name: string): boolean {
   const words = name.replace(/([a-z\d])([A-Z])/g, '$1 $2').toLowerCase()
   return /session|cache|queue|token|migration|(?<![a-z])((job|lock|log|tmp|temp)s?|index(es)?|indices)(?![a-z])/.test(

@@ -1,52 +1,60 @@
 import type { Reason } from '../reason.js'
 import { durationWords } from '../words.js'
 
-// A check ends as passed, failed or inconclusive (docs/concepts/health.md). If it is inconclusive, the peer changes nothing and asks its operator.
+// A check ends as passed, failed or inconclusive (docs/concepts/health.md). If it is inconclusive, the peer changes nothing and asks its
+// operator.
 //
-// Refusals, slow answers and single failing routes cannot fail a trial, because any caller can cause them. They only delay its commit and the later waves.
+// Rejected calls, high latency and single failing routes cannot fail a trial, because any caller can cause them. They only delay its commit
+// and the later waves.
 
-/** How a version has answered its recent calls. */
+/** Statistics on a version's responses to its recent calls. */
 export interface AnswerFigures {
   readonly count: number
-  /** How many answers were neither a refusal nor an error. */
+  /** The number of responses that were neither a rejection nor an error. */
   readonly accepted: number
-  /** The number of calls behind `medianMs`. It includes slow calls whose callers gave up. */
+  /** The number of calls from which `medianMs` was computed. It includes slow calls whose callers gave up. */
   readonly timed: number
   readonly medianMs: number
 }
 
-/** Why a trial is inconclusive. `evidence` has the figures with which the inconclusive result began, so that announcements seldom change. */
+/**
+ * Why a trial is inconclusive. `evidence` keeps the figures from the moment when the trial became inconclusive, so that announcements
+ * seldom change.
+ */
 export interface InconclusiveTrial {
   readonly kind: 'refusals' | 'slowness' | 'failingRoute'
   readonly evidence: string
-  /** The route or method that fails. Only the operator and support members learn it. */
+  /** The route or method that fails. Only the operator and support members see it. */
   readonly route?: string
-  /** Set once the authors have signed a resume during this inconclusive result. It then holds no other peer. */
+  /** Set if the authors have signed a resume since the trial became inconclusive. The result then no longer blocks other peers. */
   readonly isExcused?: true
 }
 
 /**
- * The reasons for which a program may be sound although it did not come up in a rehearsal. The running release fails in isolation too, or
- * the new release writes outside its data folder, or it could only be tried on an overlay.
+ * The cases in which a program may be correct although it did not become ready in a rehearsal. The running release fails in isolation too,
+ * or the new release writes outside its data folder, or it could only be tested on an overlay file system.
  */
 export const inconclusiveRehearsals = ['bothFail', 'writesOutside', 'failsOnOverlay'] as const
 /** Why a rehearsal is inconclusive. */
 export type InconclusiveRehearsal = (typeof inconclusiveRehearsals)[number]
 
-/** A median up to this time makes no trial inconclusive. */
+/** A median latency up to this value never makes a trial inconclusive. */
 export const slowCallMs = 1000
-/** A trial that was inconclusive for this long has too many writes to set them aside without a person. */
+/**
+ * If a trial was inconclusive for this long, it has too many writes for an automatic rollback that sets them aside. The operator must then
+ * decide.
+ */
 export const longInconclusiveMs = 3_600_000
 
 /** A route that worked before the switch is failing after this many errors without a success. */
 export const routeErrorsMin = 5
 
-/** Returns the evidence of an inconclusive result, with its private part apart. */
+/** Returns why a trial is inconclusive. The name of a failing route appears only in the text for the operator. */
 export function evidenceOf({ kind, evidence, route }: InconclusiveTrial): Reason {
   return { code: kind, words: evidence, ...(route !== undefined && { withOutput: failingWords(route) }) }
 }
 
-/** Returns the verdict on failing routes. It stays the same while its route fails. */
+/** Returns an inconclusive result if any route is failing. Keeps the previous result `last` as long as its route still fails. */
 export function judgeRoutes(
   failing: readonly string[],
   last: InconclusiveTrial | undefined
@@ -61,15 +69,17 @@ function failingWords(route: string): string {
   return `${route} worked before, and now has ${routeErrorsMin} errors without one success`
 }
 
-/** Whether a program's HTTP status is an error. Any caller can get 501 or 505 with an unknown method or protocol, so these are refusals. */
+/**
+ * Whether a program's HTTP status counts as an error. 501 and 505 count as rejections, because any caller can provoke them with an unknown
+ * method or protocol.
+ */
 export function isErrorStatus(status: number): boolean {
   return status >= 500 && status !== 501 && status !== 505
 }
 
 /**
- * Compares the answers of a trial with those of the previous version, and returns why the trial is inconclusive.
- *
- * @param last the inconclusive result so far. Only `minCalls` good answers end it, because a restart resets the counts
+ * Compares the responses of a trial with those of the previous version. Returns why the trial is inconclusive, or undefined if it is not.
+ * @param last the previous inconclusive result. It is cleared only after `minCalls` good responses, because a restart resets the counts
  */
 export function judgeAnswers(
   now: AnswerFigures,

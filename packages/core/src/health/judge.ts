@@ -7,19 +7,19 @@ import type { AnswerFigures, InconclusiveTrial } from './inconclusive.js'
 import { inSentence, wholeWords, withProcess, type Reason, type Words } from '../reason.js'
 import type { CallErrorCode } from '../call/call-error.js'
 
-// Judges a version that is not committed yet (docs/concepts/health.md). The same judge watches a simulation object before the upgrade, and
-// the object on trial. It reads crashes, probes, and the error rates of incoming and of outgoing calls. Each signal is compared with the
-// previous version at this peer.
+// Evaluates the health of a version that is not committed yet (docs/concepts/health.md). The same rules apply to a simulation object before
+// the upgrade, and to the object on trial. They use crashes, probes, and the error rates of incoming and outgoing calls. Each signal is
+// compared with the previous version at this peer.
 //
-// The judge never asks who has called. A bad version and a bad input look the same.
+// The evaluation ignores who has made a call, so it cannot tell a bad version from bad input.
 
 /** What a peer has observed of a version's calls in one direction. */
 export interface CallSignals<Call = unknown> {
   figures: CallFigures | undefined
   lastError: Call | undefined
-  /** The results of the previous version. The error rate is judged only after this baseline has arrived. */
+  /** The results of the previous version. The error rate is evaluated only once this baseline is available. */
   before: CallFigures | undefined
-  /** Whether too many calls have failed at some time of this round of a trial. Unlike `figures`, this survives a restart. */
+  /** Whether the error rate has been too high at any time in the current round of the trial. Unlike `figures`, this survives a restart. */
   wasSuspect: boolean
 }
 
@@ -27,7 +27,7 @@ const noCallSignals = { figures: undefined, lastError: undefined, before: undefi
 
 /** What a peer has observed of a new version, and of the version before it. The inherited fields describe the incoming calls. */
 export interface HealthSignals extends CallSignals<FailedCall> {
-  /** Stalls, full memory and failed simulation objects count as crashes. */
+  /** The number of crashes. A blocked event loop, running out of memory and a failed simulation object count as crashes too. */
   crashes: number
   lastCrash: { readonly cause: Reason; readonly call: FailedCall | undefined; readonly isFirstStart?: true } | undefined
   /** How often the previous version had crashed recently. */
@@ -38,7 +38,7 @@ export interface HealthSignals extends CallSignals<FailedCall> {
   readonly outgoing: CallSignals<FailedOutgoingCall>
 }
 
-/** Everything that a peer knows about the current trial. */
+/** The health signals and the timing of the current trial. */
 export interface TrialWatch extends HealthSignals {
   /** When the trial began, on the monotonic clock. After a restart, this is the restart time minus the trial's duration so far. */
   begunMonoMs: number
@@ -54,17 +54,17 @@ export interface TrialWatch extends HealthSignals {
   unreadable: Reason | undefined
   /** Increases each time an operator restarts the trial's health check. Results from earlier rounds are ignored. */
   round: number
-  /** The answers of the last version that was not inconclusive. */
+  /** The response statistics of the last version that was not inconclusive. They are the baseline for this trial. */
   answersBefore: AnswerFigures | undefined
   doubt: InconclusiveTrial | undefined
   /** How long the trial has been inconclusive in total, up to the monotonic time `countedMonoMs`. */
   doubtedMs: number
   countedMonoMs: number
-  /** Whether the trial has once met every condition but for an inconclusive result. It can then no longer time out. */
+  /** Whether the trial has at some time met all conditions for its commit, except that it was inconclusive. It can then no longer time out. */
   wasInTime: boolean
-  /** Set while the peer finds out whether a database explains a failure, and while it waits for that database. */
+  /** Set while the peer checks whether a database outage explains a failure, and while it waits for that database. */
   outage?: Outage | undefined
-  /** Whether an outage of a database has been excused. A second one is not. */
+  /** Whether a failure has already been ignored because of a database outage. That happens only once for each trial. */
   hadOutage?: boolean
 }
 
@@ -75,7 +75,7 @@ interface Outage {
   readonly isUnstarted: boolean
   readonly sinceMonoMs: number
   step: 'asking' | 'stopping' | 'waiting'
-  /** While waiting: the name of the database that does not answer. */
+  /** While waiting: the name of the database that does not respond. */
   silent?: string
   effect: number | undefined
   nextMonoMs: number
@@ -111,7 +111,7 @@ export function createTrialWatch({ wallMs, monoMs }: Now): TrialWatch {
   }
 }
 
-/** A version fails at this crash. A single crash might be unrelated to the version. */
+/** A version fails once it has crashed this many times. A single crash might be unrelated to the version. */
 export const crashesMax = 2
 
 /** Returns why the version has failed, or undefined if it has not. */
@@ -128,14 +128,15 @@ export function judgeCalls(signals: HealthSignals, policy: HealthPolicy): Reason
   )
 }
 
-/** Whether crashes say nothing about a version, because the previous version kept crashing too. */
+/** Whether the previous version was in a crash loop too. Crashes then do not count against the new version. */
 export function keptCrashingBefore({ crashesBefore }: HealthSignals): boolean {
   return crashesBefore >= keepsCrashing.times
 }
 
 function crashCause(signals: HealthSignals): Reason | undefined {
   const { crashes, crashesBefore, lastCrash } = signals
-  // A second start could skip the rest of a failed migration, so the crashes of the previous version excuse nothing.
+  // A crash during the first start counts at once, even if the previous version has crashed too. A second start could skip the rest of a
+  // failed migration.
   const excused = lastCrash?.isFirstStart ? 0 : Math.max(crashesMax - 1, crashesBefore)
   if (crashes <= excused || keptCrashingBefore(signals)) return undefined
   const words = lastCrash?.isFirstStart ? 'it ended during its first start' : `it crashed ${crashes} times`
@@ -188,7 +189,7 @@ export function isSuspect({ figures, before }: CallSignals, policy: HealthPolicy
   return figures !== undefined && before !== undefined && hasRisen(figures, before, policy)
 }
 
-/** Whether enough calls have succeeded for a good verdict, and no figure speaks against the version. */
+/** Whether enough calls have succeeded for a good verdict, the error rates are normal, and the trial is not inconclusive. */
 export function hasPassedCalls(watch: TrialWatch, policy: HealthPolicy): boolean {
   const looksBad = watch.doubt !== undefined || isSuspect(watch, policy) || isSuspect(watch.outgoing, policy)
   return watch.answered >= policy.minCalls && !looksBad
@@ -202,7 +203,7 @@ export function restartCallCounts(watch: TrialWatch): void {
   watch.answered = 0
 }
 
-/** Returns what a trial that has not failed still lacks for its commit. The calling code checks the trial's minimum duration. */
+/** Returns why a trial that has not failed cannot be committed yet, such as too few calls. The caller checks the trial's minimum duration. */
 export function missingEvidence(watch: TrialWatch, policy: HealthPolicy, elapsedMs: number): Words | undefined {
   if (policy.off) return undefined
   return missingProbe(watch, policy) ?? missingCalls(watch, policy, elapsedMs)
@@ -218,7 +219,10 @@ function missingProbe({ probes, missedBefore }: TrialWatch, { probe }: HealthPol
   return probes.answered === 0 ? `its first probe of ${probe.method} has not been answered` : undefined
 }
 
-/** Fewer than `errorsMin` errors prolong a trial to this length at most. One failed call at a quiet peer must not stall the roll-out. */
+/**
+ * With fewer than `errorsMin` errors, a trial waits at most this long for a verdict. One failed call at a peer with little traffic must not
+ * stall the roll-out.
+ */
 const suspectMsMax = 10 * 60_000
 
 function awaitsVerdict(signals: CallSignals, policy: HealthPolicy, elapsedMs: number): boolean {
@@ -227,7 +231,7 @@ function awaitsVerdict(signals: CallSignals, policy: HealthPolicy, elapsedMs: nu
   return looksBad && (errors >= errorsMin || elapsedMs < suspectMsMax)
 }
 
-/** Whether so many calls of a trial have failed that it waits for more calls or an approval, however long that takes. */
+/** Whether a trial has many errors, but too few calls for a verdict. It then waits without a time limit for more calls or for an approval. */
 export function hasErrorsWithoutVerdict(watch: TrialWatch, policy: HealthPolicy): boolean {
   if (policy.off || watch.failure !== undefined) return false
   return [watch, watch.outgoing].some(signals => awaitsVerdict(signals, policy, Infinity))
@@ -281,21 +285,28 @@ export interface CallReport<Call> {
   readonly lastError?: Call | undefined
 }
 
-/** The results if there were no calls. */
+/** The statistics if there were no calls. */
 export const noCalls: CallFigures = { calls: 0, errors: 0 }
 
 /** Fewer errors than this never make a version fail. */
 const errorsMin = 5
 
-/** How many standard deviations rule out chance. The usual two or three are too few, because the check runs after each error. */
+/**
+ * The error rate must rise by this many standard deviations to count as significant. The usual two or three would give false alarms,
+ * because the check runs after each error.
+ */
 const deviationsMin = 4
 
-/** Whether the error rate has risen by the policy's `errorPercent` points, and by more than chance explains. Any number of calls will do. */
+/**
+ * Whether the error rate has risen by the policy's `errorPercent` points, and the rise is statistically significant. No minimum number of
+ * calls applies here.
+ */
 function hasRisen(now: CallFigures, before: CallFigures, { errorPercent }: HealthPolicy): boolean {
   const usual = errorRate(before)
   if (100 * (errorRate(now) - usual) < errorPercent) return false
   if (usual === 0) return true
-  // This is a z-test for two proportions. It takes the smaller variance, so that a short baseline cannot excuse any rate at all.
+  // This is a z-test for two proportions. It uses the smaller variance, because a baseline with few calls could otherwise make any error
+  // rate look normal.
   const pooled = errorRate({ calls: now.calls + before.calls, errors: now.errors + before.errors })
   const variance = Math.min(usual * (1 - usual), pooled * (1 - pooled)) * (1 / now.calls + 1 / before.calls)
   // Leave out the error that has triggered this check.
@@ -321,7 +332,7 @@ export type ProbeOutcome =
       readonly cause: Reason
     }
 
-/** The number of probes missed in a row, the number of all answered probes, and the last error. */
+/** The number of consecutive missed probes, the total number of successful probes, and the last error. */
 interface ProbeCounts {
   missed: number
   answered: number
@@ -330,7 +341,10 @@ interface ProbeCounts {
 
 /** These errors come from the peer rather than the object, so they do not count as missed probes. */
 const saysNothing: ReadonlySet<CallErrorCode> = new Set(['Upgrading', 'Busy', 'NotYet', 'Unreachable'])
-/** Before the upgrade, these errors are no fault. The old version may lack the probe's method, and a simulation object may disallow it. */
+/**
+ * Before the upgrade, these errors do not count as missed probes. The old version may lack the probe's method, and a simulation object may
+ * disallow it.
+ */
 const notComparable: ReadonlySet<CallErrorCode> = new Set(['UnknownMethod', 'InvalidInput', 'Disallowed'])
 
 /** Whether the outcome of a probe says something about the version's health. */
@@ -338,7 +352,7 @@ export function isEvidence(outcome: ProbeOutcome, isOnTrial: boolean): boolean {
   return outcome.ok || (!saysNothing.has(outcome.code) && (isOnTrial || !notComparable.has(outcome.code)))
 }
 
-/** Adds an outcome to the counts. An answer ends a row of misses. */
+/** Adds the outcome of a probe to the counts. A success resets the number of consecutive misses. */
 export function countProbe(counts: ProbeCounts, outcome: ProbeOutcome): void {
   if (outcome.ok) {
     counts.missed = 0

@@ -21,13 +21,13 @@ const probeSchema = z.strictObject({
   args: jsonArray.optional(),
   /** The time between two probes. Default: 5 s. */
   everyMs: milliseconds.min(100).optional(),
-  /** The time to wait for an answer. Later answers count as missed. Default: 2 s. */
+  /** The timeout of a probe. A later response counts as missed. Default: 2 s. */
   timeoutMs: milliseconds.min(10).optional(),
   /** The trial fails after this many missed probes in a row. Default: 3. */
   missesMax: z.int().min(1).max(1000).optional()
 })
 
-/** The rules for judging the trial of a class upgrade (§15). {@link healthPolicyOf} fills in absent fields. */
+/** The rules for evaluating the trial of a class upgrade (§15). {@link healthPolicyOf} fills in absent fields. */
 export const healthSchema = z.strictObject({
   /** If true, the version fails only if it cannot load, start or convert the state. All other fields are then ignored. Default: false. */
   off: z.boolean().optional(),
@@ -46,7 +46,7 @@ export const healthSchema = z.strictObject({
    */
   onFailure: z.enum(['back', 'hold']).optional(),
   /**
-   * The minimum number of answered calls before the error rate is evaluated. A commit also needs this many successful calls, unless
+   * The minimum number of completed calls before the error rate is evaluated. A commit also needs this many successful calls, unless
    * `idleCommitMs` has passed. Default: 20.
    */
   minCalls: z.int().min(1).max(1_000_000).optional(),
@@ -91,7 +91,7 @@ const probeDefaults = Object.freeze({ args: '[]', everyMs: 5000, timeoutMs: 2000
 
 /** The `method` of the probe that runs a program's `ready` check instead of a query. The backticks set it apart from a query's name. */
 export const readyProbeMethod = '`ready`'
-/** The time limit for one `ready` check. A server may accept a connection, and never answer on it. */
+/** The timeout of one `ready` check. It is needed because a server may accept a connection, and then never respond. */
 export const readyCheckMs = 5000
 const readyProbe = Object.freeze({ ...probeDefaults, method: readyProbeMethod, timeoutMs: readyCheckMs })
 
@@ -111,7 +111,7 @@ export function healthPolicyOf(upgrade: JudgedUpgrade | undefined): HealthPolicy
   }
 }
 
-/** Returns in words why a value is not a valid health policy, or undefined if it is valid. */
+/** Returns a message that explains why a value is not a valid health policy, or undefined if it is valid. */
 export function flawOfHealth(value: unknown): string | undefined {
   const parsed = healthSchema.safeParse(value)
   return parsed.success ? undefined : z.prettifyError(parsed.error).replace(/\s*\n\s*/g, ' ')

@@ -1,12 +1,15 @@
-// A rehearsal sends recent real reads to the running release and to the new one (docs/concepts/health.md#the-replay). This
-// file has the result. A route can reveal what a peer stores, so other peers learn only the kind of a difference.
+// A rehearsal replays recent real reads against the running release and the new one (docs/concepts/health.md#the-replay). This file defines
+// the result. A route can reveal what a peer stores, so other peers receive only the kind of a difference.
 //
 // The reads of a class are its queries. If the class keeps its state, the replay first passes stored entries to `readEntry`.
 
 import type { Reason } from '../reason.js'
 import { plural } from '../words.js'
 
-/** The ways in which the new release can answer otherwise than the running one, the worst first, with the words for other peers. */
+/**
+ * The ways in which the new release's responses can differ from those of the running one, the worst first. Each has the text that other
+ * peers see.
+ */
 const differenceWords = {
   exposed: 'a stranger gets private content',
   error: 'a route fails',
@@ -22,24 +25,24 @@ const differenceWords = {
   refused: 'a route is refused'
 } as const
 
-/** How the new release answers otherwise than the running one. */
+/** How a response of the new release differs from that of the running one. */
 export type DifferenceKind = keyof typeof differenceWords
 
 /** All kinds of differences, the worst first. */
 export const differenceKinds = Object.keys(differenceWords) as DifferenceKind[]
 
-/** One finding of a replay. It contains no query, header or value of a request or an answer. */
+/** One difference that a replay has found. It contains no query string, header or value from a request or a response. */
 export interface Difference {
   readonly kind: DifferenceKind
   /** A pattern such as `GET /invoices/<n>`, or the name of a declared method. In a replay of entries, it names `readEntry`. */
   readonly route: string
-  /** Continues a sentence that begins with the route. */
+  /** The description of the difference. It continues a sentence that begins with the route. */
   readonly words: string
-  /** Whether the difference stops the release. Other differences are only named. */
+  /** Whether the difference blocks the release. Other differences are only reported. */
   readonly isCaught: boolean
 }
 
-/** The causes for which a replay leaves out a sampled route. The words continue "2 routes". */
+/** The reasons why a replay omits a sampled route. Each text continues a phrase such as "2 routes". */
 const leftOutWords = {
   refused: 'whose login does not work on the copy',
   fails: 'on which the running release fails on the copy',
@@ -49,7 +52,7 @@ const leftOutWords = {
   late: 'for which the time was too short'
 } as const
 
-/** Why a replay has compared no read of a route. */
+/** Why a replay has omitted a sampled route. */
 export type LeftOutCause = keyof typeof leftOutWords
 
 /** All causes for which a replay leaves out a route. */
@@ -59,7 +62,7 @@ export const leftOutCauses = Object.keys(leftOutWords) as LeftOutCause[]
 export interface LeftOut {
   readonly cause: LeftOutCause
   readonly count: number
-  /** Only the first few. */
+  /** The names of the first few of these routes. */
   readonly routes: readonly string[]
 }
 
@@ -69,9 +72,9 @@ export interface Replay {
   readonly isOfEntries?: true | undefined
   /** The number of stored entries that a class has read without a difference, before the replay of its queries. */
   readonly entries?: number | undefined
-  /** The number of reads whose answers were compared. */
+  /** The number of reads whose responses were compared. */
   readonly reads: number
-  /** The routes of those reads. The peer does not keep this list. */
+  /** The routes of those reads. The peer does not store this list. */
   readonly routes?: readonly string[] | undefined
   /** The size of the sample. Its other reads failed at the running release, or there was no time for them. */
   readonly sampled?: number | undefined
@@ -79,7 +82,7 @@ export interface Replay {
   readonly leftOut?: readonly LeftOut[] | undefined
   /** Why no read was compared. */
   readonly skipped?: string | undefined
-  /** The worst first, and at most one of each kind for a route. */
+  /** The differences, the worst first. Each route has at most one of each kind. */
   readonly differences: readonly Difference[]
   /** Set once the operator has approved the differences, or the authors have resumed the version. */
   readonly isAccepted?: true | undefined
@@ -87,7 +90,10 @@ export interface Replay {
 
 const shownMax = 3
 
-/** Returns the evidence if a replay has caught the release, and no person has accepted that. */
+/**
+ * Returns the differences that block a release after its replay. Returns undefined if there are none, or if an operator or the authors have
+ * accepted them.
+ */
 export function caughtBy(replay: Replay | undefined): Reason | undefined {
   if (replay === undefined || replay.isAccepted === true) return undefined
   const caught = replay.differences.filter(each => each.isCaught)
@@ -100,11 +106,11 @@ function describeRefusal([first]: readonly Difference[]): Reason | undefined {
   return { code: 'replay', words: `${lead} readEntry fails`, withOutput: `${lead} ${first.route} ${first.words}` }
 }
 
-/** Puts differences into one clause. Undefined if there are none. */
+/** Describes the differences of a replay in one clause. Returns undefined if there are none. */
 export function describeDifferences(differences: readonly Difference[]): Reason | undefined {
   if (differences.length === 0) return undefined
   const kinds = new Set(differences.map(each => differenceWords[each.kind]))
-  // Many differences of one kind must not hide the other kinds.
+  // Show the first difference of each kind first, so that many of one kind do not hide the other kinds.
   const firsts = differences.filter((each, at) => each.kind !== differences[at - 1]?.kind)
   const shown = [...new Set([...firsts, ...differences])].slice(0, shownMax).map(each => `${each.route} ${each.words}`)
   const more = differences.length > shownMax ? [`and ${differences.length - shownMax} more`] : []

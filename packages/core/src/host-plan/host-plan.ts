@@ -9,7 +9,7 @@ import type { CodeRef, SimulationModel, stateKinds, transformKinds } from '../de
  * version of each call to a revision. So a version that does not change the class does not change the plan.
  */
 export interface HostPlan {
-  /** Set if the upgrade or its rollback leaves out a version that is bad for this peer (R4). */
+  /** Set if the upgrade or its rollback skips a version that is bad for this peer (R4). */
   readonly skips?: true
   readonly format: 1
   /** A sequence number that increases with each new plan of this peer. Logs and the journal use it to identify the host process. */
@@ -27,7 +27,7 @@ export interface HostPlan {
   readonly steps: readonly UpgradeStep[]
   /** How the host rolls the state back when it starts. Set if the stored state was written by a newer version than this plan runs. */
   readonly rollBack: Rollback['by'] | undefined
-  /** The ids of the contracts that an exact rollback of extensions takes back. The old class then gets the object's state. */
+  /** The contract ids of the extensions that an exact rollback undoes. The old class then takes over the object's state. */
   readonly undoneExtensions?: readonly string[]
   /**
    * The rollback steps, newest first. Set only with `rollBack: 'transform'`. The host skips steps that are already undone in the stored
@@ -40,13 +40,13 @@ export interface HostPlan {
   readonly configChanges?: number
   readonly durability: 'os' | 'disk'
   readonly limits: HostLimits
-  /** Set for an upgrade that may wait for the running program. It applies only to the switch that changes the version. */
+  /** What the switch waits for while the running program still serves. It applies only to the switch that changes the version. */
   readonly patience?: Patience
 }
 
 /** What a prepared switch waits for, while the running program still serves. */
 interface Patience {
-  /** How long requests whose bodies still move may delay the switch. */
+  /** How long requests that are still transferring a body may delay the switch. */
   readonly transfersMs: number
   /** Whether the program's `settled` check must then pass. If it fails, the switch ends with the reason `unsettled`. */
   readonly mustSettle: boolean
@@ -67,14 +67,14 @@ export type Rollback =
       readonly object: ObjectPlan
       /** Set if a patch repairs the old code. The host does not load that code, because even its import may crash the process. */
       readonly isRepaired?: true
-      /** Set if the old class gets the object's state although the contract has grown since. */
+      /** Set if the old class takes over the object's state, although an extension has added to the contract since. */
       readonly isExtended?: true
     }
   | { readonly by: 'transform' }
 
-/** Where the calls that name one contract go (R2). */
+/** How the host routes outgoing calls and timers that use one contract (R2). */
 export interface CalledContract {
-  /** The id by which the peer finds a version with this contract at the receiver; see `contractIdOf`. */
+  /** The id of the contract. The peer uses it to find a version with this contract at the receiver; see `contractIdOf`. */
   readonly contractId?: string | undefined
   /** The revision under which this object serves the contract, for its timers. Absent for the contract of another class. */
   readonly revision?: number | undefined
@@ -84,7 +84,7 @@ export interface CalledContract {
 interface CallingCode extends CodeRef {
   /** The id of the contract that this code serves. */
   readonly contractId?: string
-  /** Set if an extension has brought that contract. The code may then name the contracts that it extends, without declaring them. */
+  /** Set if that contract comes from an extension. The code may then use the contracts that it extends, without declaring them. */
   readonly isExtension?: true
   /** One entry for each contract that the code declares in `calls`, in the same order. */
   readonly calls?: readonly CalledContract[]
@@ -94,7 +94,7 @@ interface CallingCode extends CodeRef {
 export interface ObjectPlan extends CallingCode {
   /** Present if the object is an external program. */
   readonly program?: ProgramPlan
-  /** The record that new or adopted data gets; see `StateMeta.steps`. */
+  /** The migration steps that are recorded as applied for new or adopted data; see `StateMeta.steps`. */
   readonly record?: readonly string[]
   /** The port of 127.0.0.1 at which the routes of the object are served. The driver of a program adds it for the host. */
   readonly port?: number
@@ -108,17 +108,18 @@ export interface ObjectPlan extends CallingCode {
 
 /** The code of one simulation object. */
 export interface SimulationPlan extends CallingCode {
-  /** The name of an old program. It replaces the name in the module, which differs if the program had no contract at that version. */
+  /** The class name of an old program. It overrides the name in the module, which differs if the program had no contract at that version. */
   readonly className?: string
   /** The version in which the contract that this simulation object serves first appeared. */
   readonly revision: number
   readonly model: SimulationModel
-  /** The place of the upgrade in the `simulations` of the module's class. Absent if the module itself is the upgrade. */
+  /** The index of the upgrade in the `simulations` of the module's class. Absent if the module itself is the upgrade. */
   readonly index?: number
   /** Set if the host derives the simulation object of an extension. The module then only supplies the served contract. */
   readonly isDerived?: true
 }
 
+/** One upgrade in a host plan, which converts the state of version `from` to version `to`. */
 export interface UpgradeStep extends CodeRef {
   /** The external program of version `to`, if there is one. The step runs the program's `migrate` command. */
   readonly program?: ProgramPlan
@@ -127,15 +128,15 @@ export interface UpgradeStep extends CodeRef {
   /** The chain id prefix of version `to`. */
   readonly chainId: string
   readonly transform: TransformKind
-  /** The steps of a program that the data lacks, in order. They run after the transform. */
+  /** The migration steps that have not been applied to the program's data, in order. They run after the transform. */
   readonly missing?: readonly MissingStep[]
-  /** The record of the data afterwards; see `StateMeta.steps`. */
+  /** The migration steps that are recorded as applied after this upgrade; see `StateMeta.steps`. */
   readonly record?: readonly string[]
-  /** Set if version `to` only brings earlier code back. The program's `onUpgrade` does not run then. */
+  /** Set if version `to` only restores earlier code. The program's `onUpgrade` does not run then. */
   readonly isRevert?: true
   /** In a release of Instar 0.3.0: the migrations of another channel that run before the transform, in order. */
   readonly included?: readonly IncludedMigration[]
-  /** Set if the step runs only those. */
+  /** Set if the step runs only the `included` migrations, and has none of its own. */
   readonly isOnlyIncluded?: true
   /** Set for a patch that a later step replaces. The host does not load its code, so the bundle may be missing. */
   readonly isSkipped?: true
@@ -144,7 +145,7 @@ export interface UpgradeStep extends CodeRef {
   readonly toRevision: number
 }
 
-/** A step of a program's data, and the version whose files have it. */
+/** A migration step that has not been applied yet, and the version whose files contain it. */
 interface MissingStep {
   readonly name: string
   readonly version: number
@@ -188,7 +189,7 @@ export function codeOfPlan({ object, past, future, steps, reverse = [], rollback
   ]
 }
 
-/** Whether no step of a plan has a transform, so that a new class gets the entries as they are. */
+/** Whether no step of a plan has a transform, so that the new class gets the stored entries unchanged. */
 export function keepsState({ steps }: Pick<HostPlan, 'steps'>): boolean {
   return steps.every(step => step.transform === 'none')
 }
@@ -229,9 +230,9 @@ export interface StateMeta {
   /** The chain id prefix of version `current` (R1). */
   readonly chainId: string
   readonly revision: number
-  /** The steps that a program's data has had. Absent until it meets a release with steps; see `stepRecordOf`. */
+  /** The migration steps that have been applied to a program's data. Absent until the first release with steps; see `stepRecordOf`. */
   readonly steps?: readonly string[] | undefined
-  /** Set while new data still waits for the program's `onUpgrade`. */
+  /** Set while the program's `onUpgrade` command has not run on new data yet. */
   readonly isNew?: true | undefined
   /** Increases each time a new state is built. The number is part of the state's key prefixes. */
   readonly generation: number
@@ -248,12 +249,12 @@ export interface StateMeta {
   }
   /**
    * The key prefixes of a new state that was built in advance, entry by entry, for the version `chainId`. The new state becomes stale as
-   * soon as a host answers another call (§8).
+   * soon as a host serves another call (§8).
    */
   readonly prepared?: { readonly chainId: string; readonly object: string; readonly past: string }
   /**
    * A checkpoint of an upgrade through several versions, written after each completed step (§14). The rest of this record describes the
-   * original state until the whole upgrade is done. The checkpoint is out of date as soon as a host answers another call.
+   * original state until the whole upgrade is done. The checkpoint is out of date as soon as a host serves another call.
    */
   readonly walked?: { readonly className: string; readonly meta: Omit<StateMeta, 'walked'> }
   /** The state before the upgrade, if the upgrade can roll back by `copy`. It is kept until the commit. */
@@ -266,11 +267,14 @@ export interface StateMeta {
   /** The states of earlier versions that the operator can restore, oldest first. The peer's policy limits how long they are kept. */
   readonly kept?: readonly KeptState[]
   /**
-   * The states with acknowledged writes that no other state has, each with the version that wrote them. When such a state goes out of use,
-   * the host sets it aside for the operator instead of deleting it.
+   * The states that hold the only copy of some acknowledged writes, each with the version that wrote them. When such a state is no longer
+   * used, the host sets it aside for the operator instead of deleting it.
    */
   readonly unique?: Readonly<Record<string, number>>
-  /** The last exact rollback of a state with files. `added` lists some of the paths that version `from` has left to version `to`. */
+  /**
+   * The last exact rollback of a state with files. `added` lists some of the files that version `from` created, and that remain under
+   * version `to`.
+   */
   readonly traces?: { readonly from: number; readonly to: number; readonly added: readonly string[] }
 }
 

@@ -12,13 +12,16 @@ import { channelOf } from '../version-log/channels.js'
 
 type Side = 'past' | 'future'
 
-/** A class upgrade that has a simulation object on one side. */
+/** A class upgrade that has a past or a future simulation object, depending on `S`. */
 export interface Simulated<S extends Side> {
   readonly version: number
   readonly upgrade: ClassUpgrade & { readonly [Key in S]: SimulationModel }
 }
 
-/** The simulation objects on one side of the object, nearest first. `endsAt` is the first upgrade that the chain cannot cross. */
+/**
+ * The past or the future simulation objects of a host, nearest to the object first. `endsAt` is the first upgrade whose simulation object
+ * is missing or does not fit into the chain.
+ */
 export interface ServableChain<S extends Side> {
   readonly found: ReadonlyArray<Simulated<S>>
   readonly endsAt: number | undefined
@@ -63,8 +66,8 @@ export interface SimulationCode extends CodeRef {
 }
 
 /**
- * Returns the code of a past simulation object while the object runs version `object`: that of the newest version which has replaced it,
- * or else that of its own upgrade. A repair or a revert undoes the replacements of the versions that it supersedes.
+ * Returns the code of a past simulation object while the object runs version `object`. That is the newest replacement that a later version
+ * has supplied, or else the original code. A repair or a revert undoes the replacements of the versions that it supersedes.
  */
 export function pastCodeOf(
   log: VersionLog,
@@ -77,7 +80,7 @@ export function pastCodeOf(
     const upgrade = upgradeAt(log, lineage, version)
     if (upgrade?.simulations === undefined || (supersederOf(log, version, channelOf(lineage)) ?? Infinity) <= object)
       continue
-    // After a repair, peers have the same simulation object from different versions. So compare what it connects, and not its version.
+    // After a repair, different versions can supply the same simulation object. So compare its model and its two contracts, and not its version.
     const found = upgrade.simulations.find(
       each =>
         linkOf(log, each.version, upgradeAt(log, { ...lineage, ran: [] }, each.version)) ===

@@ -21,7 +21,8 @@ export function findExtendedCode(state: Readonly<PeerState>, lineage: Lineage, v
     if (code.codeVersion === code.revision) return source.upgrade
     code = classAt(log, lineage, versionBefore(log, lineage, code.codeVersion))
   }
-  // A program that began as a folder gets its first routes without a new revision.
+  // Use the earlier code only if its contract is the same. A program that was first released as a plain folder gets its first routes
+  // without a new revision.
   return code.upgrade.contract === source.upgrade.contract ? code.upgrade : source.upgrade
 }
 

@@ -59,7 +59,7 @@ export function desiredGoal(state: PeerState): Goal | undefined {
     const { phase, missedProbation } = state.versions.get(version) ?? {}
     if (phase === 'superseded') continue
     if (phase === undefined || !inPlan(phase)) break
-    // The switch to an earlier version must not load unwatched code. The peer first starts this introduction over.
+    // This version has missed its probation, so the switch to an earlier version must not load its code. The peer first restarts its introduction.
     if (missedProbation && !isSwitching(phase)) break
     if (isLeftOutAt(state, version)) break
     if (phase === 'introducing' && state.foreign.has(version)) break
@@ -155,7 +155,7 @@ export function planOf(state: PeerState, goal: Goal, plan: number): HostPlan {
   invariant(lineage !== undefined, 'a peer that has not joined has no plan')
   const object = classAt(state.log, lineage, goal.object)
   const rollback = rollbackModeOf(state, lineage, object)
-  // New values and restarts wait for a first start. Rollbacks and repairs do not (R25).
+  // During a first start, configuration changes and restarts are postponed. Rollbacks and repairs are not (R25).
   const keepsValues = goal.object === state.running && isInFirstStart(state)
   const configChanges = keepsValues ? state.host.plan?.configChanges : state.host.configChanges
   return {
@@ -215,7 +215,7 @@ function contractsOf(
   { version, calls }: { readonly version: number } & Pick<ClassUpgrade, 'calls'>
 ): Pick<ObjectPlan, 'contractId' | 'isExtension' | 'calls'> {
   const { className } = classAt(log, lineage, revision)
-  // A repair has one class upgrade for each source version, and its code must work alike after all of them.
+  // A repair has one class upgrade for each source version. Check all of them, so that its code behaves the same whichever one a peer has used.
   const upgrades = entryOf(log, revision).descriptor.classes.filter(each => each.newClass === className)
   return defined({
     contractId: contractIdAt(log, lineage, revision),
@@ -280,7 +280,7 @@ function rollbackTo(state: PeerState, lineage: Lineage, { codeVersion, upgrade }
   return { by: 'exact', object: objectPlan(state, lineage, before), ...defined({ isRepaired, isExtended }) }
 }
 
-/** Whether the version is a patch or an extension here, and supersedes the code that it replaces. */
+/** Whether the version is a patch or an extension at this peer, and repairs the code that it replaces. */
 export function isPatchOfBadCode(state: PeerState, version: number): boolean {
   const { log, lineage } = state
   const upgrade = lineage && upgradeAt(log, lineage, version)
@@ -348,7 +348,7 @@ function upgradeSteps(state: PeerState, lineage: Lineage, object: number): Upgra
       transform: upgrade.transform,
       ...(v < last && isSkippable(upgrade) && { isSkipped: true }),
       ...(included.length > 0 && { included, ...(!hasOwnMigration(upgrade, v) && { isOnlyIncluded: true }) }),
-      // After a skip, the code of a revert is newer than the data.
+      // If this peer has skipped the reverted version, the revert's code is newer than the data. It then counts as a normal upgrade.
       ...(entryOf(state.log, v).descriptor.reverts &&
         traitsOf(upgrade).hasOwnRelease &&
         !followsSkip(state, v) && { isRevert: true }),
@@ -398,7 +398,8 @@ export function needsRoundTrip(upgrade: ClassUpgrade): boolean {
 
 /**
  * Returns the rollback mode that this peer uses for the upgrade to `version`. This is the descriptor's `back`, except that `exact` becomes
- * `copy` if a required rollback test has not passed. An approved revert to the snapshot also makes it `copy`, and so does an undone first start.
+ * `copy` if a required rollback test has not passed. An approved revert to the snapshot also makes it `copy`, and so does a first start
+ * (with its migration) that the peer has undone.
  */
 export function effectiveBack(
   state: Readonly<PeerState>,
@@ -410,7 +411,7 @@ export function effectiveBack(
     for (const repair of versionsAbove(state, version))
       if (snapshotRevertOf(state, repair)?.isApproved === true) return 'copy'
   if (!needsRoundTrip(upgrade) || state.lineage === undefined) return upgrade.back
-  // The authors have promised an exact rollback only to the skipped version.
+  // The authors have promised an exact rollback only to the preceding version, which this peer has skipped.
   if (followsSkip(state, version)) return 'copy'
   const passed = state.versions.get(version)?.rehearsal.passed
   const before = classAt(state.log, state.lineage, rollbackTargetOf(state, version))

@@ -7,8 +7,8 @@ import { evidenceOf } from '../health/inconclusive.js'
 import { whyCaught } from '../state/rehearsed-state.js'
 
 /**
- * Returns the committed version whose calls this peer still judges, if its code runs here or a rollback would return to it. A later
- * version that does not change the class leaves this as it is.
+ * Returns the committed version whose calls this peer still monitors, if its code runs here or a rollback would return to it. A later
+ * version that does not change the class does not end the monitoring.
  */
 export function afterCommitOf(state: Readonly<PeerState>): AfterCommit | undefined {
   const { afterCommit, log, lineage } = state
@@ -17,8 +17,9 @@ export function afterCommitOf(state: Readonly<PeerState>): AfterCommit | undefin
 }
 
 /**
- * Returns the version and the round that a `health` fact about the running code must name. Undefined if the peer needs no such facts now.
- * The caller counts from zero whenever the version or the round changes. `failingRoute` is the route of an inconclusive result, which outlasts a restart.
+ * Returns the version and the round that a `health` fact about the running code must carry. Returns undefined if no version is monitored
+ * now. The caller resets its counts whenever the version or the round changes. `failingRoute` is the route that made the trial
+ * inconclusive, and survives a restart.
  */
 export function judgedVersionOf(
   state: Readonly<PeerState>
@@ -36,14 +37,17 @@ export function untestedVersionOf(state: Readonly<PeerState>): number | undefine
   return judged?.watch.failure === undefined ? judged?.version : undefined
 }
 
-/** Returns the bad verdict on the calls of a committed version, until the figures recover. */
+/** Returns the committed version whose calls have failed the health evaluation, with the cause. Returns undefined once its figures have recovered. */
 export function badVerdictOf(state: Readonly<PeerState>): { version: number; cause: Reason } | undefined {
   const judged = afterCommitOf(state)
   const cause = judged?.watch.failure
   return judged === undefined || cause === undefined ? undefined : { version: judged.version, cause }
 }
 
-/** Returns the evidence if a version's rehearsal or trial is inconclusive, so that the peer waits for its operator. A failure comes first. */
+/**
+ * Returns why a version's rehearsal or trial is inconclusive, which makes the peer wait for its operator. A failed trial does not count as
+ * inconclusive.
+ */
 export function whyInconclusive(progress: VersionProgress): Words | undefined {
   const { phase, trial, rehearsal } = progress
   if (phase === 'introduced' || phase === 'waiting') return whyCaught(rehearsal.passed) ?? rehearsal.doubt
@@ -52,17 +56,20 @@ export function whyInconclusive(progress: VersionProgress): Words | undefined {
     : undefined
 }
 
-/** Whether the replay or the count has caught a version. */
+/** Whether the rehearsal has found that a version responds much worse (the replay) or loses data (the count). */
 export function isCaught(progress: VersionProgress): boolean {
   return reasonCodeOf(whyInconclusive(progress)) === 'replay' || losesData(progress)
 }
 
-/** Whether the count has caught a version (R28). */
+/** Whether the rehearsal's data count has found that a version loses data (R28). */
 export function losesData(progress: VersionProgress): boolean {
   return reasonCodeOf(whyInconclusive(progress)) === 'loss'
 }
 
-/** Whether other peers must treat a catch as an inconclusive trial. After a signed resume, a loss stops only this peer. */
+/**
+ * Whether other peers must treat a problem that the replay or the count has found like an inconclusive trial. After a signed resume, a data
+ * loss stops only this peer.
+ */
 export function isCaughtForOthers({ resumed }: Readonly<PeerState>, progress: VersionProgress): boolean {
   return isCaught(progress) && !resumed.has(progress.version)
 }

@@ -1,5 +1,5 @@
-// A past simulation object can fail in a call after its upgrade is committed. That call has no effect, and the old version stays in
-// service (R8). The peer remembers the failure, so that the status reports it and the trial of a repair is not blamed for it.
+// A past simulation object can fail in a call after its upgrade is committed. That call has no effect, and the old version stays in service
+// (R8). The peer records the failure, so that the status reports it, and so that it does not count against the trial of a repair.
 
 import type { Now } from '../now.js'
 import { floorOf } from '../state/history.js'
@@ -7,10 +7,13 @@ import type { SimulationFault } from '../state/journal-entries.js'
 import type { PeerState } from '../state/state.js'
 import { classAt } from '../version-log/version-log.js'
 
-/** One slow response of another service can cause a failure, so the peer forgets a failure that does not repeat within this time. */
+/** A failure expires if it does not recur within this time, because a single slow response of another service can cause one. */
 const rememberedMs = 86_400_000
 
-/** Returns the last failure of an old version's simulation object, unless that failure is old, or mended code is committed. */
+/**
+ * Returns the last failure of an old version's simulation object. Returns undefined if that failure has expired, or if corrected code is
+ * committed.
+ */
 export function findSimulationFault(
   state: Readonly<PeerState>,
   version: number,
@@ -24,7 +27,7 @@ export function findSimulationFault(
   return (isReplaced && floorOf(state) === running) || now.wallMs - fault.atMs >= rememberedMs ? undefined : fault
 }
 
-/** Returns the failure with which a version was retired, until the operator has acknowledged it. */
+/** Returns the failure that caused a version to be retired, until the operator has acknowledged it. */
 export function findRetirementFault({ versions }: Readonly<PeerState>, version: number) {
   const { phase, cause } = versions.get(version) ?? {}
   return phase === 'retired' && cause?.code === 'retiredAfterFailure' ? cause : undefined

@@ -5,10 +5,10 @@ import { trialPolicy } from '../state/policy.js'
 import { setPhase, type Turn } from '../state/turn.js'
 import type { Reason } from '../reason.js'
 
-// Watches the simulation object of a new version, from its loading until the upgrade. The judge is that of the trial. If the version fails,
-// the host unloads it.
+// Monitors the simulation object of a new version, from its loading until the upgrade. The health rules are the same as in the trial. If
+// the version fails, the host unloads it.
 
-/** Gives up each loaded version that has failed. */
+/** Evaluates the health of each version whose simulation object is loaded, and marks the unhealthy ones as failed. */
 export function judgeSimulations(turn: Turn): void {
   for (const progress of turn.state.versions.values()) if (isInHost(progress.phase)) judgeSimulation(turn, progress)
 }
@@ -25,7 +25,8 @@ export function failIntroduction(turn: Turn, version: number, cause: Reason): vo
 /**
  * Counts a crash against a version that a simulation object serves, and starts its probation period again.
  *
- * @param isDropped whether the host must go on without the simulation object, so that a call to the running version gets its answer (P2)
+ * @param isDropped whether the host must continue without the simulation object, so that a call to the running version gets its response
+ *   (P2)
  */
 export function simulationCrashed(
   turn: Turn,
@@ -42,7 +43,8 @@ export function simulationCrashed(
   progress.watchedMonoMs = turn.now.monoMs
   judgeSimulation(turn, progress)
   if (!isInHost(progress.phase)) return
-  // The judge ignores these crashes, for example with `--health off`. They must still stop disturbing the running version.
+  // The health evaluation has ignored these crashes, for example because of `--health off`. Unload the simulation object anyway, so that it
+  // stops disturbing the running version.
   if (probation.crashes >= crashesMax) progress.leftOut = 'untilUpgrade'
   else if (isDropped) progress.leftOut = 'briefly'
 }

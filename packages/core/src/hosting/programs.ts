@@ -31,7 +31,7 @@ export function codeOf(
   return { bundle, entry, ...defined({ program: plan }) }
 }
 
-/** Returns undefined if a process has no files for the platform. */
+/** Resolves a program for one platform. Returns undefined if a process has no files for the platform. */
 function planOf({ files, processes, ...commands }: Program, platform: string, timing: Timing): ProgramPlan | undefined {
   const bundle = bundleForPlatform({ files }, platform)
   if (bundle === undefined) return undefined
@@ -50,7 +50,7 @@ function planOf({ files, processes, ...commands }: Program, platform: string, ti
   }
 }
 
-/** Returns the time limits of a process that this peer's operator has raised. */
+/** Returns the time limits of a process, multiplied by the operator's `limitFactor`. The result is empty if the factor is 1. */
 function raisedLimits(
   { readyMs = readyMsDefault, stopMs = stopMsDefault }: Pick<Program, 'readyMs' | 'stopMs'>,
   { limitFactor }: Timing
@@ -58,7 +58,10 @@ function raisedLimits(
   return limitFactor === 1 ? {} : { readyMs: readyMs * limitFactor, stopMs: stopMs * limitFactor }
 }
 
-/** Like {@link codeOf}, for an upgrade between two versions. Steps, and commands that name `{previous}`, also get the files of the older one. */
+/**
+ * Like {@link codeOf}, for an upgrade between two versions. It adds the older version's files if there are migration steps, or if a command
+ * uses `{previous}`.
+ */
 export function codeOfStep(config: PeerConfig, newer: ClassUpgrade, older: ClassUpgrade): ReturnType<typeof codeOf> {
   const code = codeOf(config, newer)
   const previous = codeOf(config, older).program?.bundle
@@ -70,7 +73,7 @@ export function codeOfStep(config: PeerConfig, newer: ClassUpgrade, older: Class
   return { ...code, program: { ...code.program, ...(isNamed && { previous }), ...(setsOwners && { setsOwners }) } }
 }
 
-/** Returns the steps of the upgrade from the code `older` to a version, for a host plan. */
+/** Returns the migration steps that the upgrade from the code `older` to a version must run, as fields of a host plan. */
 export function missingStepsOf(
   state: Readonly<PeerState>,
   version: number,
@@ -87,7 +90,10 @@ export function missingStepsOf(
   return { missing, record: plan.record }
 }
 
-/** Only some class upgrades of a repair may have the migration of Instar 0.3.0. */
+/**
+ * Returns the class upgrade at a version, and prefers one with a migration of Instar 0.3.0. In a repair, only some of the class upgrades
+ * may have that migration.
+ */
 function releaseAt(log: VersionLog, lineage: Lineage, version: number): ClassUpgrade {
   return migrationAt(log, lineage, version) ?? classAt(log, lineage, version).upgrade
 }
@@ -120,12 +126,15 @@ export function bundlesToRun(state: Readonly<PeerState>, upgrade: ClassUpgrade):
   return [...bundles, ...findExtendedBundle(state, upgrade)]
 }
 
-/** Returns a bundle of a class upgrade that this peer has tried to fetch in vain, if there is one. */
+/** Returns a bundle of a class upgrade that this peer has failed to fetch, if there is one. */
 export function unavailableBundle(state: Readonly<PeerState>, upgrade: ClassUpgrade): string | undefined {
   return bundlesToRun(state, upgrade).find(id => (state.bundles.get(id)?.attempt ?? 0) > 0)
 }
 
-/** A peer that must roll back on its way to the version will have another record by then. */
+/**
+ * Returns why the migration steps applied to this peer's data do not fit a version. The check is skipped if the peer must first roll back,
+ * because the rollback changes the applied steps.
+ */
 function stepObstacleOf(state: Readonly<PeerState>, lineage: Lineage, version: number): string | undefined {
   const { log, running } = state
   const obstacle = stepPlanOf(state, version)?.obstacle
@@ -134,7 +143,10 @@ function stepObstacleOf(state: Readonly<PeerState>, lineage: Lineage, version: n
     : obstacle
 }
 
-/** Returns why this peer refuses to run a version: it needs a removed feature, or its program does not fit this machine or its data. */
+/**
+ * Returns why this peer cannot run a version, or undefined if it can. The version may need a removed feature, or its program may not fit
+ * this machine or its data.
+ */
 export function refusalOf(state: Readonly<PeerState>, version: number): string | undefined {
   const { config, log, lineage, running } = state
   const removed = removedFeatureAt(state, version)
@@ -159,7 +171,7 @@ export function needsRefusedVersion(state: Readonly<PeerState>, plan: HostPlan):
   return versions.some(version => refusalOf(state, version) !== undefined)
 }
 
-/** Finds the first running or newer version that this peer refuses to run. `words` says why, for the operator. */
+/** Finds the first running or newer version that this peer cannot run. `words` is the explanation for the operator. */
 export function refusedVersion(
   state: Readonly<PeerState>
 ): { readonly version: number; readonly words: string } | undefined {

@@ -1,4 +1,4 @@
-// Which releases of Instar this peer needs, and how far each peer has come with them.
+// Determines which releases of Instar this peer must store, and each peer's progress with the updates to them.
 
 import type { Announcement, AnnouncementContent } from '../announcement/announcement.js'
 import type { InstarUpdate } from '../descriptor/descriptor.js'
@@ -12,10 +12,10 @@ export type PublishedUpdate = InstarUpdate & { readonly version: number }
 
 type Listed = Announcement['versions'][number]
 
-/** Newcomers may start from an old installation, so peers keep this many series even if no member needs them. */
+/** Peers retain at least this many release series (minor versions), even if no member needs them. New peers may start from an old installation. */
 const keptSeriesMin = 3
 
-/** The rules ask in every step, and a log never changes. */
+/** A cache of each log's updates. The rules need them in every step, and a log is immutable. */
 const updatesByLog = new WeakMap<VersionLog, readonly PublishedUpdate[]>()
 
 /** Returns all updates of a log, the oldest release first. */
@@ -29,17 +29,17 @@ export function publishedUpdates(log: VersionLog): readonly PublishedUpdate[] {
   return updates
 }
 
-/** Returns the release that this peer runs, or during a trial the one before it. */
+/** Returns the release of Instar that this peer runs. During the trial of an update, it returns the previous release. */
 export function committedRelease({ update, config }: Readonly<PeerState>): string {
   return update.launch.trial?.previous ?? config.instar
 }
 
-/** Returns the updates that are newer than the committed release. A replay of an older Instar is never among them. */
+/** Returns the updates that are newer than the committed release. So publishing an older Instar again cannot downgrade a peer. */
 export function pendingUpdates(state: Readonly<PeerState>): readonly PublishedUpdate[] {
   return publishedUpdates(state.log).filter(({ release }) => isLaterRelease(release, committedRelease(state)))
 }
 
-/** Returns the bundles of the releases that this peer may start, and of those through which other peers can catch up. */
+/** Returns the bundles of the Instar releases that this peer may start, and of those that other peers need to catch up. */
 export function neededReleases(state: Readonly<PeerState>): readonly string[] {
   const usable = publishedUpdates(state.log).filter(({ version }) => updateStopOf(state, version) === undefined)
   const recent = [...new Set(usable.map(({ release }) => seriesOf(release)))].slice(-keptSeriesMin)
@@ -52,7 +52,7 @@ export function neededReleases(state: Readonly<PeerState>): readonly string[] {
   for (const { release, files } of usable)
     if (recent.includes(seriesOf(release)) || isAwaited(release))
       for (const [platform, bundle] of Object.entries(files)) newest.set(`${seriesOf(release)} ${platform}`, bundle)
-  // A halted update can be resumed.
+  // Keep the bundles of the newest update if it is halted, because it can be resumed.
   const halted = publishedUpdates(state.log)
     .slice(-1)
     .filter(({ version }) => state.halted.has(version))
@@ -60,7 +60,10 @@ export function neededReleases(state: Readonly<PeerState>): readonly string[] {
   return [...state.update.launch.bundles, ...newest.values(), ...kept]
 }
 
-/** Returns the version whose code answers a peer's calls. That is below `running` if the peer has only passed the version of an update. */
+/**
+ * Returns the version whose code serves a peer's calls. It is lower than `running` if `running` is an update of Instar that the peer has
+ * not installed.
+ */
 export function versionInUse(log: VersionLog, running: number, instar: string): number {
   const update = updateAt(log, running)
   return update !== undefined && isLaterRelease(update.release, instar)
@@ -68,7 +71,10 @@ export function versionInUse(log: VersionLog, running: number, instar: string): 
     : running
 }
 
-/** Reads from an announcement how far its peer is with an update. Passing the version is no commit: only the release counts. */
+/**
+ * Returns a peer's progress with an update of Instar, from its announcement. The update counts as committed only if the peer has committed
+ * that release, and not if it has merely moved past the version number.
+ */
 export function updateProgressIn(
   { updates, instar }: Pick<AnnouncementContent, 'updates' | 'instar'>,
   { version, release }: Pick<PublishedUpdate, 'version' | 'release'>

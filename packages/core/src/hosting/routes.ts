@@ -10,26 +10,26 @@ import { ownWords } from '../reason.js'
 import { isOfOtherChannel, isSkippedHere, supersederHere } from '../state/upgrade-path.js'
 import { contractIdAt } from '../version-log/same-contract.js'
 
-/** How the peer answers calls at one version (R2, R3). */
+/** How the peer handles calls at one version (R2, R3). */
 export interface VersionRoute {
   readonly version: number
   readonly chainId: string
   readonly className: string
   readonly state: 'served' | 'notYet' | 'retired' | 'superseded' | 'forked' | 'halted'
-  /** The contract revision with which this peer answers the calls. Set only if the version is `served`. */
+  /** The contract revision with which this peer serves the calls. Set only if the version is `served`. */
   readonly revision?: number
   /**
-   * Set if other code may answer this version soon. The peer is then switching, is on trial, runs superseded code, or has not upgraded
-   * to this contract yet.
+   * Set if other code may serve this version soon. The peer is then switching, is on trial, runs superseded code, or has not upgraded to
+   * this contract yet.
    */
   readonly isProvisional?: true
   /** The version that superseded this one. Only with `superseded`. */
   readonly by?: number
-  /** Why the version is halted or retired. Callers get this text, so it quotes no output. */
+  /** Why the version is halted or retired. Callers get this text, so it must not quote the service's output. */
   readonly cause?: string
 }
 
-/** The routing table of a peer: how it answers calls at each version. */
+/** The routing table of a peer: how it handles calls at each version. */
 export interface Routes {
   /** One entry for each trusted version of this class, ascending. */
   readonly entries: readonly VersionRoute[]
@@ -41,7 +41,7 @@ export interface Routes {
   readonly divergedAt?: number
 }
 
-/** The lowest and highest version whose calls this peer answers. */
+/** The lowest and highest version whose calls this peer serves. */
 export function servedRange(state: PeerState): readonly [number, number] | undefined {
   const { goal } = state.host
   if (goal === undefined) return undefined
@@ -80,7 +80,7 @@ export function routesOf(state: PeerState): Routes {
       const base = { version, chainId: chainIdPrefix(log, version) ?? '', className: at.className }
       const phase = state.versions.get(version)?.phase
       if (version > state.running && phase === 'forked') return { ...base, state: 'forked' }
-      // A caller may have learned its version from a peer of another channel. The same contract gets the same answers here.
+      // A caller may have got its version from a peer of another channel. If the contract is the same, the running version serves the call.
       if (
         isOfOtherChannel(state, version) &&
         contractIdAt(log, lineage, version) === contractIdAt(log, lineage, state.running)

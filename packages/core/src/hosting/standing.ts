@@ -1,4 +1,4 @@
-// Which groups this peer belongs to, and whether it counts as up in them (§3).
+// Determines which groups this peer belongs to, and whether it counts as available in them (§3).
 
 import { traitsOf } from '../traits.js'
 import type { AnnouncedSlot } from '../announcement/announcement.js'
@@ -13,7 +13,7 @@ import { classAt, upgradeAt } from '../version-log/version-log.js'
 import { currentAndPendingUpgrades } from './programs.js'
 import { crashLoopOf } from '../health/crashes.js'
 
-/** Returns what this peer knows about its groups, or undefined if it is in no group. */
+/** Returns this peer's groups and the announced slots of their members, or undefined if the peer is in no group. */
 export function slotViewOf(state: Readonly<PeerState>, now: Now): SlotView | undefined {
   const { config, slots, roster, running } = state
   const groups = limitedGroups(slots.signed, replicasOf(state)).filter(each => each.members.includes(config.peer))
@@ -45,13 +45,19 @@ function replicasOf(state: Readonly<PeerState>): readonly string[] {
   return [config.peer, ...others.map(each => each.announcement.peer)]
 }
 
-/** Neither a wrong clock nor a new admission key may make a cluster smaller, although both make certificates invalid. */
+/**
+ * Whether a replica still counts as a member of the cluster. A wrong clock or a new admission key makes certificates invalid, but must not
+ * shrink the cluster.
+ */
 function staysInCluster({ slots }: Readonly<PeerState>, { admission, announcement }: RosterEntry): boolean {
   if (admission.by === 'certificate') return true
   return ['NeedsNewerTrust', 'NotAdmitted'].includes(admission.code) && slots.onceAdmitted.has(announcement.peer)
 }
 
-/** An ordinary recovery has fewer relapses: the program is unready, then behind, and may fail once more after its first pass. */
+/**
+ * The checks count as flapping after this many new failures. A normal recovery has fewer: the program is unready, then behind, and may fail
+ * once more after its first pass.
+ */
 const flappingFrom = 6
 
 function standingOf(state: Readonly<PeerState>, now: Now): AnnouncedSlot['standing'] {
@@ -61,25 +67,31 @@ function standingOf(state: Readonly<PeerState>, now: Now): AnnouncedSlot['standi
   const object = host.plan?.object
   if (!traitsOf(object).hasReadyCheck || hasLasted(slots.check.last, 'passed', caughtUpMsOf(object))) return 'up'
   const { programSilenceMs } = state.config.timing
-  // Checks that never settle must not keep a repair away for ever.
+  // A member with flapping checks counts as `behind`. If it stayed `recovering`, it could never install a repair.
   const { count = 0, firstMonoMs = 0, lastMonoMs = 0 } = slots.check.relapses ?? {}
   const isFlapping = count >= flappingFrom && lastMonoMs - firstMonoMs >= programSilenceMs
   return isFlapping || hasLasted(slots.check.last, 'behind', programSilenceMs) ? 'behind' : 'recovering'
 }
 
-/** Whether this peer counts as down, and a member that therefore gets no slot has ceded its turn. Otherwise each would wait for the other. */
+/**
+ * Whether this peer counts as down, and another member, which gets no slot because of that, lets this peer upgrade first. Otherwise each
+ * would wait for the other.
+ */
 export function hasCededTurn(state: Readonly<PeerState>, version: number, now: Now): boolean {
   const view = slotViewOf(state, now)
   if (view?.self.slot.standing !== 'down' && view?.self.slot.standing !== 'behind') return false
   return [...view.others.values()].some(({ slot }) => slot.cedes === version)
 }
 
-/** Whether this peer is between its restart for an update of Instar and the commit or the return. All that time it holds its slot. */
+/**
+ * Whether this peer has restarted for an update of Instar, and has not yet committed it or rolled it back. The peer holds its slot during
+ * that time.
+ */
 export function isUpdatingInstar({ update }: Readonly<PeerState>): boolean {
   return [...update.versions.values()].some(({ phase }) => occupiesLimit(phase))
 }
 
-/** Whether this peer is between the start of an upgrade and its commit or rollback. All that time it holds its slot. */
+/** Whether this peer has begun an upgrade, and has not yet committed it or rolled it back. The peer holds its slot during that time. */
 export function isChangingVersion({ versions, log, lineage }: Readonly<PeerState>): boolean {
   return [...versions.values()].some(
     ({ version, phase }) => occupiesLimit(phase) && lineage && upgradeAt(log, lineage, version) !== undefined
@@ -87,8 +99,8 @@ export function isChangingVersion({ versions, log, lineage }: Readonly<PeerState
 }
 
 /**
- * Whether the service has stopped working, so that a restart takes nothing away from the group. A short failure is not enough, because
- * an election can make all members of a cluster unready at once.
+ * Whether the service has stopped working, so that a restart does not reduce the group's availability. A short failure does not count,
+ * because a leader election can make all members of a cluster unready at once.
  */
 export function isOutOfService(state: Readonly<PeerState>, now: Now): boolean {
   if (state.host.status === 'down') return crashLoopOf(state, now.monoMs) !== undefined

@@ -16,9 +16,9 @@ export function watchCrashLoop(turn: Turn): void {
 }
 
 /**
- * Whether the host cannot stay up, so that only an upgrade can help. The peer then does not load a new version in advance, because the
- * new version could be blamed for the crashes. The peer upgrades directly instead. That disturbs no caller, because the host answers no
- * calls anyway.
+ * Whether the host cannot stay up, so that only an upgrade can help. The peer then does not load a new version in advance, because the new
+ * version could be blamed for the crashes. The peer upgrades directly instead. That disturbs no caller, because the host serves no calls
+ * anyway.
  */
 export function isLooping({ state, now }: Turn): boolean {
   return restartLoopOf(state, now.monoMs) !== undefined
@@ -62,7 +62,7 @@ function isObjectCommitted({ versions, running }: PeerState): boolean {
   return phase === undefined || (phase !== 'trial' && !isSwitching(phase))
 }
 
-/** Whether the peer keeps running a version whose trial or rollback has failed. It cannot end these crashes by itself. */
+/** Whether the peer keeps running a version whose trial or rollback has failed. The peer then cannot stop the crashes by rolling back. */
 function isHeldOnTrial({ versions, running }: PeerState): boolean {
   const { phase, attempt = 0, trial } = versions.get(running) ?? {}
   return trial?.failure !== undefined || (phase === 'rollingBack' && attempt > 0)
@@ -80,7 +80,7 @@ export function resetCrashCounts(turn: Turn): void {
 /** Requests a new host with the operator's new configuration, and cancels any retry delays that the old configuration may have caused. */
 export function configChanged(turn: Turn): void {
   const { host, versions } = turn.state
-  // A multi-version upgrade may have failed only for a missing value.
+  // Allow a multi-version upgrade again. The last one may have failed only because a configuration value was missing.
   turn.state.oneByOne = undefined
   host.configChanges = (host.configChanges ?? 0) + 1
   resetCrashCounts(turn)
@@ -95,7 +95,10 @@ export function configChanged(turn: Turn): void {
   }
 }
 
-/** Notes whether the operator runs a command in the service. Such a command may have mended a service that does not start. */
+/**
+ * Records whether the operator is running a command with `instar exec`. When it ends, a service that is down restarts at once, because the
+ * command may have fixed it.
+ */
 export function execChanged({ state }: Turn, isRunning: boolean): void {
   state.hasExec = isRunning
   if (!isRunning && state.host.status === 'down') state.host.retryMonoMs = state.host.failures = 0

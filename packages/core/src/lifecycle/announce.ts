@@ -116,7 +116,10 @@ function isSettled(phase: Phase): boolean {
   return phase === 'committed' || phase === 'retired' || phase === 'superseded'
 }
 
-/** Adds a committed version whose calls have got a bad verdict. A crash loop of that version comes first. */
+/**
+ * Adds a committed version whose calls have failed the health evaluation. If the version is already listed for a crash loop, that entry
+ * takes priority.
+ */
 function withBadVerdict(state: PeerState, listed: Versions, show: ShowWords): Versions {
   const bad = badVerdictOf(state)
   if (bad === undefined || listed.some(each => each.version === bad.version)) return listed
@@ -136,10 +139,10 @@ function withCrashLoop(state: PeerState, monoMs: number, listed: Versions, show:
   if (loop === undefined) return listed
   const version = state.running
   const why = explanationOf(show, crashLoopWords(loop))
-  // A version on trial must keep its phase. Other peers would take `committed` for a success, and start the next stage.
+  // A version on trial must keep its phase. Other peers would interpret `committed` as a success, and start the next stage.
   if (listed.some(each => each.version === version))
     return listed.map(each =>
-      // A failed rollback keeps its reason, by which `instar release` knows that the peer will not get back.
+      // A failed rollback keeps its reason, because `instar release` uses it to detect that the peer cannot roll back.
       each.version === version ? { ...each, ...(each.phase !== 'rollingBack' && why), keepsCrashing: true } : each
     )
   const failure = trialPolicy(state, version).off ? {} : { hasFailed: true as const, ...resumeMarksOf(state, version) }
@@ -169,8 +172,8 @@ function skippedByRejectedRepair(state: PeerState): number | undefined {
 }
 
 /**
- * Lists the skipped versions like held ones, until they are retired. Other peers would count an unlisted version as committed, and would
- * take `superseded` for news of a repair.
+ * Lists the skipped versions as `halted` and blocked, until they are retired. Other peers would count an unlisted version as committed, and
+ * would interpret `superseded` as a sign that a repair exists.
  */
 function skipped({ versions, lowest, log }: PeerState, show: ShowWords): Versions {
   return [...versions.values()].flatMap(({ version, skippedFor }) => {
@@ -184,7 +187,8 @@ function pastFailuresOf(state: PeerState): Pick<AnnouncementContent, 'pastFailur
   const failures = [...state.versions.values()].flatMap(({ version, pastFailure, skippedFor, rehearsal }) => {
     if (skippedFor === undefined)
       return pastFailure === undefined || isOfOtherChannel(state, version) ? [] : [{ version, ...pastFailure }]
-    // Other peers may still install a skipped version. So its failure or catch pauses them until a resume.
+    // Other peers may still install a version that this peer has skipped. So announce its failure or failed rehearsal, which pauses them
+    // until a resume.
     const phase = pastFailure?.phase ?? (whyCaught(rehearsal.passed) && 'failed')
     return phase === undefined ? [] : [{ version, phase, ...resumeMarksOf(state, version) }]
   })
@@ -197,7 +201,7 @@ function unsettled(state: PeerState, now: Now, show: ShowWords): Versions {
   return (
     [...state.versions.values()]
       .filter(({ version, phase }) => version >= state.lowest && !(isSettled(phase) && version <= state.running))
-      // A switch to a version goes on for a moment after a change of the channel.
+      // Omit the versions of other channels. One can still be in a switch for a moment after the channel has changed.
       .filter(({ version, phase }) => phase !== 'superseded' || !isOfOtherChannel(state, version))
       .filter(({ skippedFor }) => skippedFor === undefined)
       // During an upgrade through several versions, the peer announces only the target version.

@@ -25,7 +25,8 @@ export function hostExited(turn: Turn, fact: HostExited): void {
   if (host.plan?.plan !== plan || host.switching !== undefined) return
   if (fact.isFirstStart === true) endFirstStart(turn, 'interrupted')
   if (host.status === 'down' && cause.process !== undefined) {
-    // One fault can end several processes of a program, so this is no further crash. But it must not wait for the pause of another.
+    // One fault can terminate several processes of a program, so do not count another crash. But this process must not wait for another
+    // process's longer retry delay.
     host.retryMonoMs = Math.min(host.retryMonoMs, now.monoMs + state.config.timing.retryMinMs)
     return
   }
@@ -39,7 +40,7 @@ export function hostExited(turn: Turn, fact: HostExited): void {
     host.loopCrashes = 0
   }
   host.failures++
-  // If one method or call has crashed the host, the next host can probably serve the others. So it starts after a short pause at most.
+  // If one method or call has crashed the host, the next host can probably serve the others. So it starts after a short delay at most.
   const isKnown = (suspect !== undefined || by !== undefined) && !isBackground(host.plan, cause)
   const pauses = isKnown ? Math.min(host.failures - 1, 1) : host.failures - 1
   host.retryMonoMs = now.monoMs + (pauses === 0 ? 0 : backoffMs(state.config.timing, pauses))
@@ -56,7 +57,8 @@ export function hostExited(turn: Turn, fact: HostExited): void {
     simulationCrashed(turn, blamed, fact, by !== undefined && by.revision < blamed)
     const progress = state.versions.get(blamed)
     if (progress?.phase === 'introduceFailed') progress.isSuspected = suspect === undefined
-    // If the running code has crashed before, this crash may be its own too. Otherwise each repair would hide its crash loop.
+    // If the running code has crashed before, it may have caused this crash too. Count the crash, or each newly loaded repair would hide
+    // the crash loop.
     if ((suspect ?? by) === undefined && host.loopCrashes > 0) countHostCrash(turn, cause)
     return
   }
@@ -65,7 +67,7 @@ export function hostExited(turn: Turn, fact: HostExited): void {
   crashedOnTrial(turn, cause, by, fact.isFirstStart)
 }
 
-/** Whether one of several processes has ended, and no callers wait for it. */
+/** Whether the process that exited is one that has no endpoint, so that no callers wait for it. */
 function isBackground({ object: { program } }: HostPlan, cause: Reason): boolean {
   const process = program && processesOf(program).find(each => each.name === cause.process)
   return program !== undefined && process !== undefined && !endpointsOf(program).some(each => listensAt(process, each))
@@ -104,12 +106,13 @@ function pastFailedInCall(
   const bundle = plan.past.find(each => each.revision === revision)?.bundle
   if (version === undefined || bundle === undefined || version === running) return
   if (state.versions.get(running)?.phase === 'rollingBack') return
-  // A rollback would not end a failure that is older than the trial, and must not bring bad code back (promise B).
+  // Do not count the failure against the trial if it existed before, because a rollback would not fix it. Nor may it roll back a repair,
+  // which would restore bad code (promise B).
   const isExcused =
     version < floorOf(state) &&
     (findSimulationFault(state, version, now) !== undefined || repairedBy(state, running).length > 0)
   if (isOnTrialWithRollback(state, lineage) && !isExcused) return crashedOnTrial(turn, cause, by)
-  // The router does not count a refused call as use, but its caller still needs the version.
+  // Record the call as a use of the version. The router does not count refused calls, but this caller still needs the version.
   if (by?.revision === revision) noteUse(turn, version)
   recordSimulationFault(turn, version, { bundle, cause, atMs: now.wallMs })
 }
@@ -134,7 +137,7 @@ function pastCrashed(turn: Turn, revision: number, { cause, by }: HostExited): v
   if (lineage === undefined) return
   crashedOnTrial(turn, cause, by)
   if (isOnTrialWithRollback(state, lineage)) return
-  // Retiring is final, so a call to the old version itself must not cause it.
+  // Retiring a version is irreversible, so a call to the old version itself must not trigger it.
   if (by !== undefined && by.revision <= revision) return recordObjectCrash(turn.state.host, turn.now.monoMs, cause)
   const times = host.suspect?.revision === revision && host.failures > 1 ? host.suspect.times + 1 : 1
   host.suspect = { revision, times }
@@ -143,7 +146,7 @@ function pastCrashed(turn: Turn, revision: number, { cause, by }: HostExited): v
 
 /**
  * Handles a twin (a simulation object with a full state) that lacked the resources to build its state, such as disk space. The version is
- * not at fault (§1). The peer runs without the twin, and retries after a pause once the machine has enough resources.
+ * not at fault (§1). The peer runs without the twin, and retries after a delay once the machine has enough resources.
  */
 function postpone(turn: Turn, version: number, cause: Reason): void {
   const { state, now } = turn

@@ -1,4 +1,4 @@
-// Runs the rules of roster/slots.ts for this peer: checks its program, and updates its request and its grants (§3).
+// Applies the rules of roster/slots.ts to this peer: checks its program, and updates its own slot request and its grants to other members (§3).
 
 import { traitsOf } from '../traits.js'
 import { sha256Hex } from '../codec/hash.js'
@@ -12,18 +12,24 @@ import type { CheckOutcome } from '../state/input.js'
 import { nextCheckMonoMs, toLastCheck } from '../state/program-check.js'
 import { nextEffectId, wakeAtMono, type Turn } from '../state/turn.js'
 
-/** A request outlasts a gate that closes for a moment, as the schedule does while it is evaluated again. */
+/**
+ * A slot request stays active for this long after a gate closes. The schedule gate, for example, closes briefly while the schedule is
+ * evaluated again.
+ */
 const lingerMs = 2000
-/** A request that is not granted is made anew after this time, in case an announcement was lost. */
+/** A slot request that is not granted is renewed after this time, in case an announcement was lost. */
 const askAgainMs = 60_000
 
-/** Updates what this peer announces to its groups. Call it after all rules that can ask for a slot or take the service down. */
+/**
+ * Updates the slot request and the grants that this peer announces to its groups. Call it after all rules that can request a slot or take
+ * the service down.
+ */
 export function driveSlots(turn: Turn): void {
   const { state, now } = turn
   const { slots } = state
   slots.unwantedMonoMs = slots.isWanted ? Infinity : Math.min(slots.unwantedMonoMs, now.monoMs)
   slots.isWanted = false
-  // A request serves for one restart.
+  // A slot request is valid for only one restart.
   if (isRestarting(state)) Object.assign(slots, { check: {}, unwantedMonoMs: -Infinity })
   const view = slotViewOf(state, now)
   if (view === undefined) {
@@ -41,19 +47,22 @@ export function driveSlots(turn: Turn): void {
     isChecked: request => !hasReadyCheck || checked.includes(request),
     newRequest() {
       slots.askedMonoMs = now.monoMs
-      // The time tells apart two starts from one backup.
+      // Include the time, so that two starts from the same backup get different request ids.
       return sha256Hex([state.config.peer, state.epoch, now.wallMs, nextEffectId(turn)].join()).slice(0, 16)
     }
   })
   slots.own = { ...next, ...defined({ cedes: cededVersion(turn, view) }) }
   if (slots.own.request !== undefined) wakeAtMono(turn, slots.askedMonoMs + askAgainMs)
-  // Let the waiting rule name the members that have not answered.
+  // Run the rules again soon, so that the reason for the wait can name the members that have not responded.
   if (slots.own.request !== view.self.slot.request) wakeAtMono(turn, now.monoMs + lingerMs)
   maybeCheckProgram(turn, { ...view, self: { ...view.self, slot: slots.own } }, wantsSlot)
   watchSoak(turn, view)
 }
 
-/** Returns the version for which this peer has no slot, if the cause is a member that waits for the same version. */
+/**
+ * Returns the version for which this peer lets another member go first. That member is down or behind, which keeps this peer from getting a
+ * slot, and it waits for the same version.
+ */
 function cededVersion({ state: { slots, roster } }: Turn, view: SlotView): number | undefined {
   return busyGroup(view)
     ?.obstacles.filter(({ obstacle }) => obstacle === 'down' || obstacle === 'behind')
@@ -67,7 +76,10 @@ function withoutOldRequest({ state, now }: Turn, view: SlotView): SlotView {
   return isOld ? { ...view, self: { ...view.self, slot: { ...view.self.slot, request: undefined } } } : view
 }
 
-/** Checks the program before each grant, and regularly while this member is not up or a member waits. An idle group runs no checks. */
+/**
+ * Runs the program's `caughtUp` check before each grant, and regularly while this member is not up or any member waits to upgrade. An idle
+ * group runs no checks.
+ */
 function maybeCheckProgram(turn: Turn, view: SlotView, wantsSlot: boolean): void {
   const { state, now } = turn
   const { check } = state.slots
@@ -97,7 +109,7 @@ export function memberChecked({ state: { slots }, now: { monoMs } }: Turn, id: n
   slots.check = { relapses, last: { ...toLastCheck(last, outcome, monoMs), requests: running.requests } }
 }
 
-/** Forgets a passed check. The member then counts as down, and checks its program again, even in an idle group. */
+/** Discards the last check if it had passed. The member then counts as down, and checks its program again, even in an idle group. */
 export function distrustLastCheck({ state: { slots } }: Turn): void {
   if (slots.check.last?.result === 'passed') delete slots.check.last
 }

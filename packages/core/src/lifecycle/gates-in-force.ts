@@ -8,7 +8,7 @@ import { isAhead } from '../state/terms.js'
 
 const gatedPhases: ReadonlySet<Phase> = new Set<Phase>(['introducing', 'introduced', 'waiting', 'halted', 'forked'])
 
-/** Returns the gates that decide about a version in its current phase. `instar member revoke --blocking` excludes the peers that these gates name. */
+/** Returns the gates that apply to a version in its current phase. `instar member revoke --blocking` revokes the peers for which these gates wait. */
 export function gatesInForce(state: Readonly<PeerState>, progress: VersionProgress, now: Now): readonly NamedGate[] {
   const { version, phase } = progress
   if (!isAhead(state, progress)) return []

@@ -40,7 +40,8 @@ export function maybeJoin(turn: Turn): void {
   const lineage = lineageToJoin(state)
   if (lineage === undefined) return
   const { committed, served } = versionsInUse(state, lineage, turn.now)
-  // A stranger may have sent old documents. Their newest version can be one that the network has halted and skipped.
+  // Do not join while members run a version that this peer does not know. A non-member may have sent old documents, whose newest version
+  // the network has since halted and skipped.
   if (committed > newestKnown(state)) return
   const version = newestAllowed(state, lineage.since, committed)
   if (
@@ -48,7 +49,7 @@ export function maybeJoin(turn: Turn): void {
     version >= (firstTooNew(state.log, 0, state.config.instar, channelToJoin(state))?.version ?? Infinity)
   )
     return
-  // A new peer does not ask, because its operator has just chosen to join.
+  // Only a peer that was reset waits for an approval. A new peer does not, because its operator has just chosen to join.
   if (unapprovedFirstVersion(state, turn.now) !== undefined) return
   state.lineage = lineage
   state.joinedAt = version
@@ -79,8 +80,9 @@ function lineageToJoin({ config, log }: Readonly<PeerState>): Lineage | undefine
 /**
  * Returns the newest version that most admitted peers of the channel have committed, and the oldest version that is still served.
  *
- * Other classes prove nothing about this class's code: a peer commits a version at once if the version does not change its class. So most
- * peers of this class must have committed the version too. If all of them are silent, they can only lower the version.
+ * Peers of other classes do not test this class's code, because a peer commits a version at once if the version does not change its class.
+ * So most peers of this class must have committed the version too. If all of them are silent, their last announcements can only lower the
+ * version.
  */
 function versionsInUse(state: Readonly<PeerState>, lineage: Lineage, now: Now): { committed: number; served: number } {
   const isOfChannel = ({ announcement }: RosterEntry): boolean => channelOf(announcement) === channelToJoin(state)
@@ -98,7 +100,7 @@ function versionsInUse(state: Readonly<PeerState>, lineage: Lineage, now: Now): 
     return { committed: Math.min(committed, committedByMost(state, live)), served: lowestServed(live) }
   const served = lowestServed(all)
   if (ofClass.length === 0) return { committed, served: Math.min(served, lowestCalled(state.log, lineage, committed)) }
-  // Do not take a vote here, because liars could outvote the honest peer that lowers the version.
+  // Use the minimum instead of a majority, because dishonest peers could outvote the honest peer that lowers the version.
   const floor = ofClass.reduce((lowest, { announcement }) => Math.min(lowest, announcement.floor), Infinity)
   return {
     committed: Math.min(committed, floor),
@@ -106,7 +108,10 @@ function versionsInUse(state: Readonly<PeerState>, lineage: Lineage, now: Now): 
   }
 }
 
-/** Returns where a peer begins if only peers of other channels are live: at the newest version of its channel. It is 0 without such peers. */
+/**
+ * Returns the initial version of a peer that finds only peers of other channels: the newest version of its own channel. Returns 0 if no
+ * peer is live.
+ */
 function newestForFirstPeer(state: Readonly<PeerState>, now: Now): number {
   const others = guides(state, now)
   if (others.length === 0) return 0
@@ -114,7 +119,7 @@ function newestForFirstPeer(state: Readonly<PeerState>, now: Now): number {
   return committed > newestKnown(state) ? committed : (newestOf(state.log, channelToJoin(state)) ?? 0)
 }
 
-/** Returns the lowest version that the first peer of a class must serve, so that it answers the calls of all classes at `committed`. */
+/** Returns the lowest version that the first peer of a class must serve, so that it can handle the calls of all classes at `committed`. */
 function lowestCalled(log: VersionLog, lineage: Lineage, committed: number): number {
   const version = Math.min(committed, log.length)
   const path = upgradePathTo(log, lineage, version)
@@ -125,8 +130,9 @@ function lowestCalled(log: VersionLog, lineage: Lineage, committed: number): num
 }
 
 /**
- * Returns the newest version that a live peer of the ticket has committed, or Infinity without such a peer. The vote rests on that peer's
- * sample, which liars can distort while the peer is itself new. They cannot distort what the peer has committed.
+ * Returns the newest version that a live peer named in the ticket has committed, or Infinity without such a peer. This caps the majority
+ * vote, which uses announcements that the ticket's peer has relayed. Dishonest peers can distort those while that peer is itself new, but
+ * not its own committed version.
  */
 function committedByTicketPeer({ config }: Readonly<PeerState>, peers: readonly RosterEntry[]): number {
   const named = peers.filter(({ announcement }) => config.namedPeers.has(announcement.peer))
@@ -153,8 +159,8 @@ function committedByMost(state: Readonly<PeerState>, peers: readonly RosterEntry
 }
 
 /**
- * Returns the oldest version that a share of these peers serves. One peer is enough only if there are at most two. Otherwise a single liar
- * could make this peer wait forever for the code of a retired version.
+ * Returns the oldest version that a share of these peers serves. One peer is enough only if there are at most two. Otherwise a single
+ * dishonest peer could make this peer wait forever for the code of a retired version.
  */
 function lowestServed(peers: readonly RosterEntry[]): number {
   const lows = peers.flatMap(({ announcement }) => announcement.served?.[0] ?? [])
@@ -162,9 +168,7 @@ function lowestServed(peers: readonly RosterEntry[]): number {
   return lows.sort((a, b) => a - b)[needed - 1] ?? Infinity
 }
 
-/**
- * Returns the neighbours from which a new peer learns which version the network runs. They are admitted, and reachable.
- */
+/** Returns the admitted peers that are reachable. A new peer uses their announcements to find the version that the network runs. */
 export function guides(state: Readonly<PeerState>, now: Now): readonly RosterEntry[] {
   return entriesOf(state, guideIds(state, now))
 }
@@ -190,10 +194,13 @@ export function hasSyncedWithMember(state: Readonly<PeerState>, now: Now): boole
 /** How long a returning peer waits for fresh announcements before it relies on stored ones. */
 export const answerMs = 10_000
 
-/** Lets a peer that has just started wait for fresh announcements. Returns whether it still waits. */
+/**
+ * Makes a peer that has just started wait for fresh announcements, until it has synced with a member or `answerMs` has passed. Returns
+ * whether it still waits.
+ */
 export function awaitAnnouncements(turn: Turn): boolean {
   const { state, now } = turn
-  // An untrusted neighbour could end the wait with an empty answer, before any fresh announcement arrives.
+  // Only a sync with a member ends the wait early. An untrusted neighbour could send an empty response before any fresh announcement arrives.
   if (now.monoMs - state.startedMonoMs >= answerMs || hasSyncedWithMember(state, now)) return false
   wakeAtMono(turn, state.startedMonoMs + answerMs)
   return true
@@ -212,7 +219,7 @@ const askedMax = 1000
 /** Records a neighbour with which this peer has completed a sync. See {@link hasSyncedWithMember}. */
 export function recordSyncedPeer(state: PeerState, peer: string): void {
   const { asked, config } = state
-  // A newcomer ignores what other neighbours relay before it has reached a peer of its ticket, so such a sync has brought no sample.
+  // Do not count this sync. A new peer ignores the announcements that other neighbours relay until it has reached a peer of its ticket.
   if (!hasJoined(state) && waitsForTicketPeer(state) && !config.namedPeers.has(peer)) return
   const [oldest] = asked
   if (asked.size >= askedMax && oldest !== undefined) asked.delete(oldest)
@@ -246,16 +253,16 @@ function newestAllowed(state: Readonly<PeerState>, since: number, committed: num
   return undefined
 }
 
-/** Returns the version at which a peer that asks would begin after its reset, if the operator has yet to approve it. */
+/** Returns the version at which a reset peer with the policy `ask` would begin, if the operator has not approved that version yet. */
 export function unapprovedFirstVersion(state: Readonly<PeerState>, now: Now): number | undefined {
   const lineage = state.isReset && !hasJoined(state) ? lineageToJoin(state) : undefined
   let version = lineage && newestAllowed(state, lineage.since, versionsInUse(state, lineage, now).committed)
-  // The number of an update of Instar stands for the service's version before it.
+  // An update of Instar does not change the service, so the approval is for the service's version before it.
   while (version !== undefined && updateAt(state.log, version) !== undefined) version--
   return version !== undefined && lacksConsent(state, version) ? version : undefined
 }
 
-/** Whether this peer must choose its initial version without asking other peers. */
+/** Whether this peer is configured to run without neighbours, and so chooses its initial version without querying other peers. */
 export function isAlone({ config, isReset }: Readonly<PeerState>): boolean {
   return config.alone && !isReset
 }

@@ -65,7 +65,7 @@ function skip(turn: Turn, progress: VersionProgress, skippedFor: number): void {
   stopWork(turn, progress)
   const reason = skipReason(skippedFor)
   setPhase(turn, progress.version, 'superseded', { reason, skippedFor, ...failureToKeep(state, progress) })
-  // An earlier `instar peer rehearse` has tested the upgrade path through the skipped version.
+  // Discard an earlier `instar peer rehearse` of the later version, because it tested the upgrade path through the skipped version.
   const later = progressOf(state, skippedFor)
   if (later.rehearsal.passed === undefined) return
   stopWork(turn, later)
@@ -75,7 +75,7 @@ function skip(turn: Turn, progress: VersionProgress, skippedFor: number): void {
 function stopOrRelease(turn: Turn, progress: VersionProgress): void {
   const { version, phase, cause, pastFailure } = progress
   const stop = stopOf(turn.state, version)
-  // The root key holders have rejected the repair, or a skip has ended. The version has still failed here.
+  // The repair was rejected by the root key holders, or the skip has ended. The version has still failed here, so restore its failure phase.
   if (pastFailure !== undefined && stop?.phase !== 'superseded')
     return setPhase(turn, version, pastFailure.phase, defined({ cause, reason: cause }))
   if (stop === undefined) {
@@ -148,7 +148,7 @@ export function applyResumeOrders(turn: Turn): void {
   }
 }
 
-/** Resumes a version at this peer. Without `order`, the peer's own operator has asked for it. */
+/** Resumes a version at this peer. Without `order`, the resume comes from the peer's own operator instead of a signed order. */
 function recordResume(turn: Turn, version: number, order?: string): void {
   const { state, now } = turn
   const isExcused = (order !== undefined && hasFailedHere(turn, version)) || undefined
@@ -158,7 +158,7 @@ function recordResume(turn: Turn, version: number, order?: string): void {
   foldResumed(state, entry, now)
   const progress = installationOf(state, version)
   if (progress === undefined) return
-  // The failed peers leave the inputs of the schedule. New waiting times also make the roster list its members anew.
+  // The schedule no longer sees the failed peers, so its inputs have changed. Resetting `waited` also invalidates the cached list of members.
   state.rosterRevision++
   progress.waited = newWaited()
   if (order !== undefined) {
@@ -171,7 +171,7 @@ function recordResume(turn: Turn, version: number, order?: string): void {
   else if (version > state.running && isFailurePhase(phaseToResume(state, progress))) startAgain(turn, progress)
 }
 
-/** A resume retries a skipped failure, until the switch to the later version begins. */
+/** Returns the phase to which a resume applies. For a skipped version that is its earlier failure, until the switch to the later version begins. */
 function phaseToResume(state: PeerState, { phase, skippedFor, pastFailure }: VersionProgress): Phase {
   return skippedFor === undefined || areSkipsFixed(state) ? phase : (pastFailure?.phase ?? phase)
 }
@@ -195,7 +195,7 @@ function hasFailedHere({ state, now }: Turn, version: number): boolean {
   if (badVerdictOf(state)?.version === version) return true
   const { phase = 'known', cause, trial, skippedFor, pastFailure } = installationOf(state, version) ?? {}
   if (skippedFor !== undefined) return pastFailure !== undefined
-  // A trial that a halt has ended has not shown anything about the version.
+  // A trial that was rolled back because of a halt does not count as a failure of the version.
   if (isFailurePhase(phase) || phase === 'rollingBack') return cause?.code !== 'halted'
   return trial?.failure !== undefined
 }
@@ -222,7 +222,7 @@ function maybeRollBackForRepair(turn: Turn): void {
     maybeRevert(turn, repair)
 }
 
-/** The operator's hold, maintenance windows and approval apply to a revert as they do to an upgrade. */
+/** Whether the operator's hold, maintenance windows or a missing approval block a revert. They apply as they do to an upgrade. */
 function isRevertHeld({ state, now }: Turn, repair: number): boolean {
   const progress = progressOf(state, repair)
   return entryOf(state.log, repair).descriptor.classes.some(
@@ -240,10 +240,10 @@ function maybeRevert(turn: Turn, repair: number): void {
   const base = baseOf(entryOf(log, repair).descriptor, lineage.channel)
   const toSnapshot = snapshotRevertOf(state, repair)
   if (toSnapshot !== undefined) {
-    // A program that never starts has no host that lists its snapshots. The rollback itself then looks for the snapshot.
+    // A program that never starts has no host to list its snapshots. In a crash loop, try anyway: the rollback itself looks for the snapshot.
     if (!toSnapshot.isApproved || !(toSnapshot.hasSnapshot ?? crashLoopOf(state, now.monoMs) !== undefined)) return
   } else if (upgrade === undefined || !isRevertibleTo(log, upgrade, running, base)) return
-  // A retired twin has missed commands.
+  // The peer cannot roll back to a retired twin, because its state has missed commands.
   if (upgrade?.past === 'twin' && target < state.lowest) return
   const limit = askForSlot(turn, 'restart')
   if (!limit.open) {
@@ -261,7 +261,7 @@ function maybeRevert(turn: Turn, repair: number): void {
   setPhase(turn, target, 'committed')
   state.lowest = Math.min(state.lowest, target)
   turn.entries.push({ type: 'served', low: state.lowest })
-  // A crash loop delays the next start, and the rollback needs a host.
+  // Reset the restart delay of a crash loop, because the rollback needs a running host.
   resetCrashCounts(turn)
   setPhase(turn, running, 'rollingBack', { cause, reason: cause })
 }
@@ -280,7 +280,7 @@ export function applyOperatorOrder(turn: Turn, word: OperatorCommand, version: n
   const wasHeld = isHeld(state, version)
   const isUpdate = updateAt(state.log, version) !== undefined
   const { phase = 'known' } = installationOf(state, version) ?? {}
-  // Without the hold, a signed resume would install the version again.
+  // Also hold the version, or a signed resume would install it again.
   if (word === 'rollBack' && occupiesLimit(phase)) applyOperatorOrder(turn, 'hold', version)
   if (word === 'hold') state.holds.set(version, { chainId: chainIdPrefix(state.log, version), isUpdate })
   if (word === 'resume') state.holds.delete(version)
@@ -299,7 +299,7 @@ export function applyOperatorOrder(turn: Turn, word: OperatorCommand, version: n
 function obey(turn: Turn, progress: VersionProgress, word: OperatorCommand, wasHeld: boolean): void {
   const { state } = turn
   const { version, phase } = progress
-  // An approval passes only a pause or an inconclusive result that the operator can know of. An earlier approval does not.
+  // An approval overrides a paused roll-out or an inconclusive result only if that exists now, so that the operator can know of it.
   const isApproval = word === 'approve' || word === 'goNow'
   const isInconclusive = isApproval && whyInconclusive(progress) !== undefined
   if (isInconclusive && isCaught(progress)) {
@@ -316,7 +316,7 @@ function obey(turn: Turn, progress: VersionProgress, word: OperatorCommand, wasH
   if (word === 'approve' || isInconclusive) approveTrial(turn, progress)
   if (word === 'rollBack') rollBack(turn, version, operatorRollback)
   if (word !== 'resume' || endsOnlyHold) return
-  // During a rollback, the command asks for another attempt at that rollback.
+  // During a rollback, `resume` means another attempt at that rollback, so the hold stays.
   if (wasHeld && phase === 'rollingBack') applyOperatorOrder(turn, 'hold', version)
   restartTrialChecks(turn, progress)
   progress.attempt = 0
@@ -331,7 +331,7 @@ function obey(turn: Turn, progress: VersionProgress, word: OperatorCommand, wasH
  * during journal replay.
  */
 export function foldOrder({ versions }: PeerState, version: number, word: OperatorCommand, wallMs: number): void {
-  // `PeerState.holds` has these, also for versions that the peer has passed.
+  // Holds and resumes are stored in `PeerState.holds` instead, which also covers versions that the peer has moved past.
   if (word === 'hold' || word === 'resume') return
   const progress = versions.get(version) ?? newProgress(version, 'known', wallMs)
   versions.set(version, progress)
@@ -340,11 +340,8 @@ export function foldOrder({ versions }: PeerState, version: number, word: Operat
 
 function applyOrder(progress: VersionProgress, word: OperatorCommand): void {
   if (word !== 'hold' && word !== 'resume' && word !== 'rollBack') progress.approval.add(word)
-  // The peer rehearses once more. The operator may have removed the cause, and the isolation must then not get the blame.
+  // Rehearse once more. If the operator has fixed the cause, the peer would otherwise wrongly conclude that the rehearsal's isolation had
+  // caused the failure.
   if (word === 'passDoubt') Object.assign(progress.rehearsal, { doubt: undefined, retryMonoMs: 0 })
 }
 
-/**
- * Returns the version number with its history hash (chain id). After a fork, two versions can share a number, and the hash ties an
- * operator's command to the right one (§6).
- */

@@ -15,7 +15,7 @@ export function receiveAnnouncement({ state, now }: Turn, fact: Extract<Fact, { 
   // A resume cancels the failures that this peer knew before it. So date a failure by its arrival, and not by its reported age.
   // The exception is an announcement that is restored at startup, because it arrived in an earlier run.
   const isRestored = !isDeciding(state) && before === undefined
-  // Only the announcements of admitted peers are stored.
+  // A restored announcement proves that its peer was once admitted, because only the announcements of admitted peers are stored.
   if (announcement.slot !== undefined && (isRestored || admission.by === 'certificate'))
     state.slots.onceAdmitted.add(announcement.peer)
   const after = state.roster.observe(
@@ -26,7 +26,10 @@ export function receiveAnnouncement({ state, now }: Turn, fact: Extract<Fact, { 
   if (after !== undefined && !isSameJson(readBySchedules(before), readBySchedules(after))) state.rosterRevision++
 }
 
-/** The source of an announcement can lie about the silence. So it can neither make a live peer silent, nor lengthen a known silence. */
+/**
+ * Returns since when a peer counts as silent after this announcement. The neighbour that relays it can lie about the silence, so its claim
+ * can neither make a live peer silent, nor lengthen a known silence.
+ */
 function silenceAfter(
   before: RosterEntry | undefined,
   { announcement, silentMs }: Extract<Fact, { fact: 'announcement' }>,

@@ -1,26 +1,26 @@
 import type { PeerState } from '../state/state.js'
 import { wakeAtMono, type Turn } from '../state/turn.js'
 
-/** A lifecycle rule. It does nothing new if it runs again on the same state, but it repeats its request for a wake-up. */
+/** A lifecycle rule. It is idempotent: a second run on the same state changes nothing, and only repeats its request for a wake-up. */
 export type Rule = (turn: Turn) => void
 
 /** A step repeats the rules at most this often. One version needs fewer than ten repetitions. */
 const repetitionsMax = 100
 
 /**
- * Runs the rules in order, and starts again with the first one after each change. A change is a journal entry, or what `Turn.changesCount`
- * counts. An idle step runs each rule once. Returns whether the rules have come to rest.
+ * Runs the rules in order, and starts again with the first one after each change. A change is a new journal entry, or an increase of
+ * `Turn.changesCount`. An idle step runs each rule once. Returns whether the rules have reached a stable state.
  *
- * The limit on repetitions is no invariant. A peer reaches it if it passes dozens of versions that leave its class unchanged. Two rules
- * that undo each other would reach it too, and must not take the service down. So the last pass runs to its end, and the peer goes on after
- * a pause.
+ * Reaching the limit on repetitions is not an error. It happens if a peer passes dozens of versions that leave its class unchanged. Two
+ * rules that undo each other would reach it too, and must not take the service down. So the last pass runs to its end, and the peer
+ * continues after a delay.
  */
 export function runRules(turn: Turn, rulesOf: (state: PeerState) => readonly Rule[]): boolean {
   const { state, now, wakeMonoMs } = turn
   const changes = (): number => turn.entries.length + turn.changesCount
   for (let pass = 0; pass < repetitionsMax; pass++) {
     const before = changes()
-    // Only the last pass knows what the peer still waits for.
+    // Discard the wake-up times of earlier passes. Only the last pass shows what the peer still waits for.
     turn.wakeMonoMs = wakeMonoMs
     for (const rule of rulesOf(state)) if (changes() === before) rule(turn)
     if (changes() === before) return true

@@ -1,5 +1,5 @@
-// A large stored roster takes seconds to load. No lifecycle rule runs meanwhile, so no gate sees a part of the roster (§11). The peer may
-// only start the service as it ran before, because that needs no decision.
+// A large stored roster takes seconds to load. No lifecycle rule runs meanwhile, so that no gate decides on an incomplete roster (§11). The
+// peer may only start the service as it ran before, because that needs no decision.
 
 import type { HostPlan } from '../host-plan/host-plan.js'
 import { bundlesOf, desiredGoal, planOf } from '../hosting/goal.js'
@@ -19,7 +19,7 @@ export function findEarlyPlan(state: Readonly<PeerState>): HostPlan | undefined 
   if (goal === undefined) return undefined
   for (let version = running + 1; version <= goal.high; version++) {
     const phase = versions.get(version)?.phase
-    // The health gate guards an introduction, and a halt may have been imported while the peer was stopped (P1).
+    // The rules must decide first: an introduction needs the health gate, and a halt may have been imported while the peer was stopped (P1).
     if (phase === 'introducing' || (phase !== 'superseded' && stopOf(state, version) !== undefined)) return undefined
   }
   const plan = planOf(state, goal, host.lastPlan + 1)
@@ -31,7 +31,7 @@ export function maybeServeFirst(turn: Turn): void {
   if (findEarlyPlan(turn.state) !== undefined) driveHost(turn)
 }
 
-/** Lets the rules run. The peer connects only now, so its waits for other peers begin now too. */
+/** Marks the roster as loaded, which lets the rules run. The peer connects to other peers only now, so its timeouts for them start now too. */
 export function endRosterLoad({ state, now }: Turn): void {
   state.isLoadingRoster = false
   state.startedMonoMs = now.monoMs

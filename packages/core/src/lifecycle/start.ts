@@ -121,7 +121,8 @@ function fold(state: PeerState, entry: Exclude<JournalEntry, { type: 'update' }>
       const progress = state.versions.get(entry.version) ?? newProgress(entry.version, entry.phase, wallMs)
       progress.phase = entry.phase
       const cause = fromStoredReason(entry.cause, entry.reason)
-      // An attempt in this phase is a failed rollback, even if the entry has only the first cause, or comes from Instar 0.2.0.
+      // An `attempt` in the phase `rollingBack` means that a rollback has failed. That holds even if the entry has only the original cause,
+      // or was written by Instar 0.2.0.
       const isStuck = entry.phase === 'rollingBack' && entry.attempt !== undefined && cause?.code !== 'rollbackFailed'
       progress.cause =
         cause && isStuck ? { ...cause, code: 'rollbackFailed', words: `${cause.words}; the rollback failed` } : cause
@@ -219,7 +220,7 @@ function reconcile(turn: Turn, lineage: Lineage, found: FoundState | undefined):
 function interrupted(turn: Turn, lineage: Lineage, progress: VersionProgress, { walkedTo }: FoundState): void {
   const { state } = turn
   const { version, phase } = progress
-  // The migration itself may bring the machine down, for example by taking all memory.
+  // Count the interruption, because the migration itself may have crashed the machine, for example by using all memory.
   if (
     phase === 'transforming' &&
     progress.firstStart === undefined &&

@@ -43,12 +43,12 @@ import { countStandstill } from './schedule/schedule-inputs.js'
 import { decideUpgrade, scheduleEvaluated } from './upgrade/upgrade.js'
 import { followPath } from './upgrade/record-upgrade.js'
 
-/** The result of one input. */
+/** The result of processing one input: the new state, and the effects to run. */
 export interface Step {
   readonly state: PeerState
   /** The caller must start these effects in order. `persist` comes first and must be on disk before the other effects start (§11). */
   readonly effects: readonly Effect[]
-  /** False if the rules still had changes to make when the step ended. They go on at the next `wake`. */
+  /** False if the rules still had changes to make when the step ended. They continue at the next `wake`. */
   readonly isSettled: boolean
 }
 
@@ -80,7 +80,8 @@ export function step(state: PeerState, input: Input): Step {
     tallies.watchReads(input.now)
     isSettled = runRules(turn, rulesOf)
     state.idleUntilMonoMs = turn.wakeMonoMs
-    // The rules can change the viewpoint. The next announcement must not update the results of the old one.
+    // The rules can change the context of the cached peer queries, such as the version log. Refresh the cache, so that the next
+    // announcement does not update stale results.
     talliesOf(state, input.now)
   }
   const persist: Effect[] = turn.entries.length === 0 ? [] : [{ effect: 'persist', entries: turn.entries }]
@@ -90,18 +91,21 @@ export function step(state: PeerState, input: Input): Step {
   return { state, effects: [...persist, ...turn.effects, ...wake], isSettled }
 }
 
-/** A peer that knows more peers than this collects announcements for `collectMs`, and then runs its rules once. */
+/** A peer that knows more peers than this batches announcements for `collectMs`, and then runs its rules once. */
 const collectAbovePeers = 1000
 const collectMs = 250
 
-/** Whether the rules can wait for the next `wake`. Failures, inconclusive results and the slots of this peer's groups never wait. */
+/**
+ * Whether the rules can process this announcement later, at the next `wake`. Failures, inconclusive results and the slots of this peer's
+ * groups are never delayed.
+ */
 function mayCollect(state: PeerState, fact: Fact): boolean {
   if (fact.fact !== 'announcement' || !isDeciding(state) || state.roster.size <= collectAbovePeers) return false
   const { announcement } = fact
   return listTrouble(announcement).length === 0 && (announcement.slot === undefined || !isAboutGroup(state, fact))
 }
 
-/** Whether news about other peers can change the slots of this peer's groups. */
+/** Whether a fact about other peers can change the slots of this peer's groups. */
 function isAboutGroup({ slots, config }: PeerState, fact: Fact): boolean {
   if (slots.own === undefined) return false
   const own = slots.signed.filter(({ members }) => members.includes(config.peer))
@@ -203,7 +207,7 @@ function applyFact(turn: Turn, fact: Fact): void {
       state.freshUntilMs = fact.untilMs
       return
     case 'forked':
-      // Forget any earlier decision on this fork. A later root document can revoke such a decision, which reopens the fork.
+      // Discard any earlier decision on this fork. A later root document can revoke such a decision, which reopens the fork.
       state.decided.delete(fact.version)
       state.forked.add(fact.version)
       return
@@ -240,7 +244,7 @@ function applyFact(turn: Turn, fact: Fact): void {
       return
     case 'synced':
       state.synced = true
-      // A peer that has not joined yet knows no sample of the network.
+      // A sync with a peer that has not joined yet does not count, because that peer has no announcements of the network.
       if (fact.isNewcomer !== true) recordSyncedPeer(state, fact.peer)
       return
     case 'operator':

@@ -1,7 +1,6 @@
 /**
- * Removes all fields that are `undefined`. Use it for optional properties. For example, `{ version, ...defined({ reason }) }` has no key
- * `reason` if the reason is undefined. A key with the value `undefined` would count as a difference in comparisons, and some encoders would
- * write it.
+ * Returns a copy of an object without the fields that are `undefined`. Spread the result into an object to set optional properties only if
+ * they have a value. A key with the value `undefined` would count as a difference in comparisons, and some encoders would write it.
  */
 export function defined<T extends object>(fields: T): { [Name in keyof T]?: Exclude<T[Name], undefined> } {
   const kept: Partial<T> = {}

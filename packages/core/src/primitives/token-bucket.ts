@@ -30,7 +30,7 @@ export class TokenBucket {
     return this.#tokens >= 0 ? 0 : Math.ceil((-this.#tokens / this.#perSecond) * 1000)
   }
 
-  /** Whether the bucket equals a new one. */
+  /** Whether the bucket has refilled to its capacity, so that it behaves like a new bucket. */
   isFull(nowMs: number): boolean {
     this.#fill(nowMs)
     return this.#tokens >= this.#atOnce
@@ -52,7 +52,7 @@ export interface TokenBucketsInit {
 
 /**
  * One token bucket per key. When there are too many keys, full buckets are dropped first, because a full bucket is identical to a new one.
- * If more room is needed, the oldest bucket is dropped.
+ * If there are still too many keys, the oldest bucket is dropped.
  */
 export class TokenBuckets {
   readonly #init: TokenBucketsInit

@@ -1,4 +1,4 @@
-/** The part of an `AbortSignal` that is needed here. The core has no types of Node.js. */
+/** The members of `AbortSignal` that this file uses. The core is compiled without the types of Node.js, so it declares them itself. */
 interface Signal {
   readonly aborted: boolean
   readonly reason: unknown
@@ -6,7 +6,7 @@ interface Signal {
   removeEventListener(type: 'abort', listener: () => void): void
 }
 
-/** Rejects as soon as the signal aborts, by default with its reason. The work itself continues. */
+/** Waits for `work`, but rejects as soon as the signal aborts. The default error is the signal's reason. The work itself is not cancelled. */
 export function unlessAborted<T>(work: Promise<T>, signal: Signal, error = () => signal.reason as Error): Promise<T> {
   return new Promise((resolve, reject) => {
     const onAbort = (): void => reject(error())

@@ -1,4 +1,5 @@
-// The table of all reasons for which a version does not advance at a peer, with their words and their remedies (promise C).
+// The table of all problems that can keep a version from advancing at a peer, each with its status message and its remedies. It implements
+// promise C of docs/internals/rules.md: no wait is silent.
 // A new kind of wait needs a row here, and a condition in `problems.ts`.
 
 import { grantsOf } from '../descriptor/container.js'
@@ -10,7 +11,7 @@ import { shortPeer, toClause } from '../words.js'
 import { defined } from '../primitives/defined.js'
 import { isRevertibleToSnapshot } from '../version-log/layout.js'
 
-/** The kind of a problem. Peers announce the kinds of `waits` in the field `needs`, so those names must stay. */
+/** The kind of a problem. Peers send the codes of waits to each other in the announcement field `needs`, so those codes must not be renamed. */
 export type ProblemCode = keyof typeof table
 
 /** Why a version does not advance at a peer. */
@@ -20,41 +21,50 @@ export interface Problem extends Details {
 
 interface Details {
   readonly version: number
-  /** Set while the peer's own retries may still end the problem. No person is needed until then. */
+  /** Set while the peer's own retries may still solve the problem, so that no person needs to act yet. */
   readonly endsByItself?: boolean
-  /** The evidence. Without it, the status has no sentence for the problem, because another one has the details. */
+  /**
+   * The details of the problem, such as an error message. If absent, the status shows no message for this problem, because another message
+   * already has the details.
+   */
   readonly cause?: Words | undefined
   readonly phase?: Phase
-  /** The other peers at which the cause lies. */
+  /** The other peers that cause the problem. */
   readonly peers?: Parameters<typeof namePeers>[0]
-  /** The deadline, in ISO form. */
+  /** The deadline of the upgrade, as an ISO 8601 time. */
   readonly at?: string
 }
 
-/** What advice must know about the peer that has the problem. */
+/** The information about the affected peer that is needed to build the advice for a problem. */
 export interface Setting {
   readonly log: VersionLog
   readonly running: number
   readonly channel?: string | undefined
   /** Set if the authors have stopped the version. */
   readonly stop?: 'halted' | 'reverted' | undefined
-  /** Whether the peer would accept a command. Only the peer itself knows that, so advice without this is for the authors. */
+  /**
+   * Whether the peer would accept the command of a remedy. Only the peer itself can check that. If this function is absent, the advice is
+   * written for the authors instead of the operator.
+   */
   readonly accepts?: (remedy: Remedy) => boolean
 }
 
 type Case = Details & Setting & ReturnType<typeof commandsOn> & { name: string; isUpdate: boolean; why: string }
-/** Sentences, each with its alternatives. */
+/** The advice as a list of sentences. Each sentence lists alternative actions, and `false` marks one that does not apply. */
 type Sentences = ReadonlyArray<ReadonlyArray<Choice | string | false>>
 
 interface Row {
-  /** The sentence in the status, without a full stop. The default is "Version 2 waits here: …". */
+  /** Builds the message for the peer's status, without a full stop. The default is "Version 2 waits here: …". */
   readonly says?: (it: Case) => string
   readonly remedy: (it: Case) => Sentences
-  /** The remedy that `instar release` names, if it differs. */
+  /** Builds the advice that `instar release` shows to the authors, if it differs from the advice for the operator. */
   readonly forAuthors?: (it: Case) => Sentences
-  /** Set if the cause lies at the peer's machine. Other peers then pass it over and report it, and no approval hurries it. */
+  /**
+   * Set for a local problem of the peer's machine, such as a full disk. Other peers then report this peer and do not wait for it. An
+   * approval cannot override such a problem.
+   */
   readonly blocks?: true
-  /** What the dashboard's buttons for the remedies do. */
+  /** The texts with which the dashboard explains the effect of its approve and resume buttons. */
   readonly effects?: { readonly approve?: string; readonly resume?: string }
 }
 
@@ -111,7 +121,7 @@ const waits = {
   config: {
     blocks: true,
     says: it => `${it.name} waits for its configuration: ${it.why}`,
-    // The cause names the command with the missing value.
+    // The problem's cause already shows the full command, including the name of the missing value.
     remedy: it => [
       [run('the peer then continues by itself', 'service config --set <name>')],
       [listRequests(it, '% shows the requested grants')]
@@ -171,7 +181,7 @@ const waits = {
     remedy: it => [[it.approve('keep the version with %'), it.rollBack('roll it back with %')]],
     effects: keeps
   },
-  /** A later release of Instar may announce a kind that this one does not know. */
+  /** The fallback for a kind of wait that a newer release of Instar announces, and that this release does not know. */
   unknown: { remedy: () => [[run('run % for the remedy', 'status')]] }
 } satisfies Record<string, Row>
 
@@ -224,7 +234,7 @@ const table = {
   ...waits,
   ...inconclusive,
 
-  // The version has failed at this peer. Other peers see each of these as `failed`.
+  // In the following problems, the version has failed at this peer. Other peers see all of them as `failed`.
   failed: {
     says: it =>
       `${it.name} ${it.isUpdate ? 'has failed here' : `does not work here (${phaseWords(it.phase ?? 'failed')})`}: ${it.why}`,
@@ -287,7 +297,7 @@ const table = {
     remedy: it => [['upgrade its callers'], [run('% clears this problem', `peer retire ${it.version}`)]]
   },
 
-  // The authors' documents keep the peer from the version.
+  // In the following problems, the authors' signed documents, such as a halt, keep the peer from installing the version.
   halted: {
     remedy: it =>
       it.stop === 'reverted'
@@ -315,9 +325,10 @@ const table = {
     ]
   },
 
-  // The cause lies at other peers.
+  // The following problems are caused by other peers.
   failedElsewhere: { says: hasFailedAt, remedy: it => endPause(it, it.repair()) },
-  // After a plain release, the waiting peers would still pass through a version that has only a bad verdict.
+  // This remedy needs `--supersedes`. After a release without it, the waiting peers would still install the version, because it was
+  // committed and only fails calls.
   failsCallsElsewhere: { says: hasFailedAt, remedy: it => endPause(it, it.supersede()) },
   inconclusiveElsewhere: {
     says: it => `${it.name} is inconclusive at ${namePeers(it.peers ?? [])}, so later waves wait: ${it.why}`,
@@ -332,7 +343,7 @@ const table = {
     remedy: () => [[run('run % there', 'why')]]
   },
 
-  // The deadline is near, or has passed (R16).
+  // In the following problems, the deadline of the upgrade is near or has passed (R16).
   due: {
     says: it => `${it.name} is due here by ${it.at}, and needs your approval`,
     remedy: it => [[it.approve('% lets this peer upgrade')], ['the deadline does not replace your approval']]
@@ -357,23 +368,26 @@ export function isInconclusiveCode(code: string): boolean {
   return Object.hasOwn(inconclusive, code)
 }
 
-/** Whether a code names a wait whose cause lies at the peer's machine. */
+/** Whether a problem code names a wait that is caused by the peer's own machine, such as a full disk or a missing configuration value. */
 export function isBlocking(code: string): boolean {
   return isWait(code) && 'blocks' in waits[code]
 }
 
-/** Returns the row of a problem. */
+/** Returns the table row that defines the message and the remedies of a problem. */
 export function kindOf({ code }: Problem): Row {
   return table[code]
 }
 
-/** What a person can do: as sentences, and as the commands that those name. */
+/** Tells a person how to solve a problem. `next` is the readable text, and `remedies` lists the commands that this text mentions. */
 export interface Advice {
   readonly next: string
   readonly remedies: Remedy[]
 }
 
-/** Puts a problem into words. `text` has the sentences for the peer's own status, and ends with `next`. */
+/**
+ * Builds the message and the advice for a problem. `text` is the complete text for the peer's own status: the message, followed by the
+ * advice in `next`.
+ */
 export function adviceOn(problem: Problem, setting: Setting): Advice & { readonly text: string } {
   const { says, remedy, forAuthors = remedy } = kindOf(problem)
   const it = toCase(problem, setting)
@@ -381,7 +395,10 @@ export function adviceOn(problem: Problem, setting: Setting): Advice & { readonl
   return { ...advice, text: `${says?.(it) ?? `${it.name} waits here: ${it.why}`}. ${advice.next}`.trimEnd() }
 }
 
-/** Advises the authors on a bad version that a plain release does not supersede. @param canSkip whether the peer skips it without that */
+/**
+ * Builds the authors' advice for a bad version that the next release would not supersede by default.
+ * @param canSkip whether the peer can skip the version even if no release supersedes it
+ */
 export function adviceOnSkip(problem: Problem, setting: Setting, canSkip: boolean): Advice {
   const it = toCase(problem, setting)
   const { version, running, log } = it
@@ -394,7 +411,8 @@ export function adviceOnSkip(problem: Problem, setting: Setting, canSkip: boolea
     running < version
       ? it.supersede(`${toSkip}, release again with %`)
       : it.supersede(`${toSkip}, release again with %, if your code reads the data of that version`, { reads: running })
-  // If the old version does not start either, the peer stays in an early phase, and keeps trying by itself.
+  // If the old version does not start either, the new version stays in a phase before `trial`. The peer then retries by itself, so the
+  // advice suggests no retry.
   const isRetrying = comparePhases(problem.phase ?? 'failed', 'trial') < 0
   const goOn = isInconclusiveCode(problem.code)
     ? it.approve('if the version is sound, run % there')
@@ -418,7 +436,7 @@ function toCase(problem: Problem, setting: Setting): Case {
   return { ...problem, ...setting, ...commands, name, isUpdate, why: toClause(wholeWords(cause)) }
 }
 
-/** Leaves out each command that the peer would refuse. */
+/** Joins the suggested actions into sentences, and omits each command that the peer would reject. */
 function toAdvice(sentences: Sentences, { accepts }: Setting): Advice {
   const offered = sentences.map(choices =>
     choices
@@ -432,42 +450,48 @@ function toAdvice(sentences: Sentences, { accepts }: Setting): Advice {
     )
     .map(words => `${words.charAt(0).toUpperCase()}${words.slice(1)}.`)
     .join(' ')
-  // The errors of commands have no backticks.
+  // The authors' advice appears in error messages of the command line, which contain no backticks.
   return {
     next: accepts ? next : next.replaceAll('`', ''),
     remedies: offered.flat().flatMap(each => each.remedy ?? [])
   }
 }
 
-// The commands that advice can name. Each one is built together with its words, so that a text and its record cannot differ.
+// The commands that advice can suggest. Each command's text and its `Remedy` record are built together, so that they always agree.
 
-/** The commands that an operator gives through the control API. */
+/** An action on a version that an operator requests through the control API. */
 export type OperatorOrder = 'approve' | 'goNow' | 'hold' | 'resume' | 'rollBack'
 
-/** A command that can end a problem. */
+/** A command that can solve a problem. */
 export interface Remedy {
   readonly command: string
-  /** Set for a command of the peer's operator. */
+  /** The corresponding action of the control API. Set only if the command is for the peer's operator. */
   readonly order?: OperatorOrder | undefined
   readonly version?: number | undefined
-  /** The values of these options of `instar release`. `from` needs a module if the release also supersedes that version. */
+  /**
+   * The values for the options `--supersedes`, `--reads` and `--from` of `instar release`. `--from` also needs a module if the release
+   * supersedes that version.
+   */
   readonly supersedes?: number | undefined
   readonly reads?: number | undefined
   readonly from?: number | undefined
 }
 
-/** A clause that says what a person can do, with the command that it names. */
+/** One suggested action: a clause of the advice text, and the command that this clause mentions. */
 interface Choice {
   readonly words: string
   readonly remedy?: Remedy
 }
 
-/** Returns the choice to run a command, which takes the place of `%` in the words. */
+/** Builds the suggestion to run an `instar` command. The command replaces the placeholder `%` in the text. */
 function run(words: string, command: string, fields?: Omit<Remedy, 'command'>): Required<Choice> {
   return { words: words.replace('%', `\`instar ${command}\``), remedy: { command: `instar ${command}`, ...fields } }
 }
 
-/** Returns the commands for a version. @param channel the value of `--channel`, if the network has channels */
+/**
+ * Returns one function for each command that advice can suggest for this version.
+ * @param channel the value of `--channel`, if the network has channels
+ */
 function commandsOn(log: VersionLog, version: number, channel: string | undefined) {
   const isUpdate = updateAt(log, version) !== undefined
   const option = channel === undefined ? '' : ` --channel ${channel}`
@@ -482,7 +506,10 @@ function commandsOn(log: VersionLog, version: number, channel: string | undefine
     rollBack: (words: string) => run(words, `halt --local ${version}`, { order: 'rollBack', version }),
     resume: (words = 'go on with %') => run(words, `resume ${version}`, { version }),
     repair: (words = 'release a repair') => run(isUpdate ? 'release another update' : words, release),
-    /** A plain release does not supersede a version that only waits, and would wait behind it. Here `%` stands for the options. */
+    /**
+     * Suggests a release with `--supersedes`. Without that option, a new release would queue behind a version that is waiting but has not
+     * failed. Here `%` stands for the options, not for the whole command.
+     */
     supersede(words = 'release a repair with %', more: Pick<Remedy, 'supersedes' | 'reads' | 'from'> = {}) {
       if (isUpdate) return run('release another update', release)
       const fields = defined({ supersedes: version, ...more })
@@ -491,7 +518,10 @@ function commandsOn(log: VersionLog, version: number, channel: string | undefine
         .join(' ')
       return run(words.replace('%', `\`${options}\``), `${release} ${options}`, fields)
     },
-    /** A revert cannot be reverted, but it can be repeated on the other data. */
+    /**
+     * Suggests `instar revert`. A version that is itself a revert cannot be reverted, but the authors can repeat it with the other value of
+     * `--on` (`snapshot` or `current`).
+     */
     revert(words = 'run %') {
       if (reverts === undefined) return !isUpdate && version > 1 && run(words, `revert${option}`)
       const other = reverts === 'snapshot' ? 'current' : 'snapshot'

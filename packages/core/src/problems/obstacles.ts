@@ -1,5 +1,5 @@
-// A command that cannot have its effect fails, and names the obstacle. A wait that ends by itself is no obstacle, so an operator can
-// approve a version before its download, its wave or its window.
+// An operator's command that would have no effect fails with a message that names the blocker. A wait that ends by itself is not a blocker.
+// So an operator can approve a version before its download, its wave or its maintenance window.
 
 import { badVerdictOf, isCaught, whyInconclusive } from '../hosting/judged-version.js'
 import { pendingUpdates } from '../hosting/releases.js'
@@ -29,7 +29,7 @@ import { announcedProblems, inconclusiveCode } from './problems.js'
 
 type State = Readonly<PeerState>
 
-/** Puts a problem of this peer into words. The advice names only commands that the peer accepts now. */
+/** Builds the message and the advice for a problem of this peer. The advice suggests only commands that the peer would accept now. */
 export function adviceHere(state: State, problem: Problem): ReturnType<typeof adviceOn> {
   const halt = state.halted.get(problem.version)
   return adviceOn(problem, {
@@ -41,7 +41,10 @@ export function adviceHere(state: State, problem: Problem): ReturnType<typeof ad
   })
 }
 
-/** Completes the sentence "The version is …" with the evidence and the operator's choices. Undefined if it is not inconclusive. */
+/**
+ * Describes an inconclusive rehearsal or trial, with the evidence and the operator's options. The text completes the sentence "The version
+ * is …". Returns undefined if the version is not inconclusive.
+ */
 export function inconclusiveWords(state: State, progress: VersionProgress): Words | undefined {
   const evidence = whyInconclusive(progress)
   if (evidence === undefined) return undefined
@@ -56,14 +59,16 @@ export function inconclusiveWords(state: State, progress: VersionProgress): Word
 }
 
 /**
- * Returns why an operator's command cannot have its effect, as a sentence that says what to do instead. Returns undefined if it can.
+ * Returns why an operator's command would have no effect, as a sentence that says what to do instead. Returns undefined if nothing blocks
+ * the command.
  *
  * @param version a version that the peer knows, or undefined for all versions
  */
 export function obstacleToOrder(state: State, order: OperatorOrder, version: number | undefined): string | undefined {
   if (version === undefined) return order === 'resume' ? toResumeAll(state) : undefined
   const isForService = state.isWithoutService && !isUpdate(state, version)
-  // A hold may come before a change of the channel, and its end after one.
+  // `hold` and the `resume` of a hold also work for a version of another channel. An operator may hold a version before changing the
+  // channel, or end the hold afterwards.
   const isForeign =
     !isUpdate(state, version) &&
     isOfOtherChannel(state, version) &&
@@ -97,7 +102,8 @@ export function obstacleToApproval(state: State, version: number): string | unde
   if (own !== undefined || isUpdate(state, version) || version === state.running) return own
   if (snapshotRevertOf(state, version)?.hasSnapshot === false)
     return `this peer has no snapshot from before version ${state.running}; ask the authors for a repair`
-  // Peers install versions in order (R4). A peer that has not joined yet may begin after any of them.
+  // Peers install versions in order (R4), so a stopped earlier version blocks this one. That does not apply to a peer that has not joined
+  // yet, because it can start at a later version.
   const first = state.lineage === undefined ? version : state.running + (isOnHeldTrial(state) ? 0 : 1)
   const skips = planSkips(state, version)
   if (skips.has(version)) return `this peer skips it for version ${skips.get(version)}`
@@ -112,7 +118,10 @@ export function obstacleToApproval(state: State, version: number): string | unde
   return undefined
 }
 
-/** No order hurries a peer whose machine blocks it. Behind a closed gate, the order still has the effect of opening that gate. */
+/**
+ * `approve --now` fails while a local problem, such as a full disk, blocks the upgrade. If the version is waiting at a closed gate, the
+ * command is still accepted, because it opens that gate.
+ */
 function toGoNow(state: State, version: number): string | undefined {
   const { announcedWithOutput: own } = state
   const skips = planSkips(state, version)
@@ -153,7 +162,10 @@ function toRollBack(state: State, version: number): string | undefined {
   return 'its upgrade has no rollback; publish a version that supersedes it'
 }
 
-/** A resume has an effect if it ends the version's own hold or retries a failure, even if another stop remains. */
+/**
+ * Returns why a `resume` would have no effect. It has an effect if it ends the version's own hold or retries a failure, even if the version
+ * stays stopped for another reason.
+ */
 function toResume(state: State, version: number): string | undefined {
   const { phase = 'known', attempt = 0 } = progressAt(state, version) ?? {}
   if (phase === 'rollingBack')
@@ -182,7 +194,10 @@ function toResumeAll(state: State): string | undefined {
   return undefined
 }
 
-/** Returns what keeps this peer from a version until a person acts. @param isApproved whether that person approves the version now */
+/**
+ * Returns why this peer will not install a version until a person acts, for example because of a halt, a hold or a failure.
+ * @param isApproved whether to assume that the operator approves the version now
+ */
 function whyStopped(state: State, version: number, isApproved = false): string | undefined {
   const progress = progressAt(state, version)
   if (isUpdate(state, version) && state.config.updates === undefined)

@@ -1,5 +1,6 @@
-// No wait is silent (promise C). A wait ends by itself, or an operator or a schedule has chosen it, or it is a problem. This file finds
-// the problems. Gates, orders, announcements, the status and `instar release` all read these records, and `advice.ts` has their words.
+// Finds the problems that keep a version from advancing. Every wait is reported as a problem, unless it ends by itself, or an operator or a
+// schedule has chosen it (promise C of docs/internals/rules.md). Gates, operator commands, announcements, the status and `instar release`
+// all use these records. `advice.ts` has their messages.
 
 import { reportsFailure, type Announcement } from '../announcement/announcement.js'
 import { canRun } from '../descriptor/runtime.js'
@@ -27,7 +28,7 @@ import { isBlocking, isWait, type Problem, type ProblemCode } from './advice.js'
 
 type Found = Omit<Problem, 'version'> | undefined
 
-/** Says why the versions of the service and the updates of Instar do not advance at this peer. */
+/** Lists the problems that keep versions of the service, or updates of Instar, from advancing at this peer. */
 export function problemsHere(state: PeerState, now: Now): Problem[] {
   const bad = badVerdictOf(state)
   const updates = state.config.updates === undefined ? [] : [...state.update.versions.values()]
@@ -46,7 +47,7 @@ export function problemsHere(state: PeerState, now: Now): Problem[] {
   ]
 }
 
-/** Returns the field `needs` of an announced version: the first of its waits that needs a person. */
+/** Returns the code of a version's first wait that only a person can end. The peer announces this code in the field `needs`. */
 export function announcedNeed(state: PeerState, progress: VersionProgress, now: Now): ProblemCode | undefined {
   return waitsOf(state, progress, now).find(each => each !== undefined && !each.endsByItself)?.code
 }
@@ -61,7 +62,10 @@ export function announcedProblems(announced: Omit<Announcement['versions'][numbe
   return problems
 }
 
-/** Whether this peer cannot go on to a version for a reason of its own. The peer announces this, so that others do not wait for it. */
+/**
+ * Whether a local cause, such as a full disk or a hold, keeps this peer from upgrading to a version. The peer announces this, so that other
+ * peers do not wait for it.
+ */
 export function isBlockedHere(state: PeerState, version: number, now: Now): boolean {
   if (version <= state.running || version > state.log.length) return false
   if ((refusedVersion(state)?.version ?? Infinity) <= version) return true
@@ -71,14 +75,16 @@ export function isBlockedHere(state: PeerState, version: number, now: Now): bool
     if (keptOutReason(state, each.version) !== undefined || each.isBuildSlow) return true
     const wait = machineWait(state, each, now)
     if (wait !== undefined && isBlocking(wait.code)) return true
-    // A caught version keeps its peer's place, as an inconclusive trial does.
+    // If the replay or the count has caught this version, the peer does not count as blocked. Later peers then keep waiting for it, as they
+    // do for an inconclusive trial.
     if (whyInconclusive(each) !== undefined) return !isCaughtForOthers(state, each) || each.version < version
-    // A peer on hold still serves the version, and other peers must wait for that.
+    // A peer on hold counts as blocked only after it has introduced the version. It still serves the version, and other peers must wait
+    // until it does.
     return each.version === version && isReady(each) && cannotTakeTurn(state, each, now)
   })
 }
 
-/** Returns the kind of a version's inconclusive result. */
+/** Returns the problem code for a version whose rehearsal or trial is inconclusive. */
 export function inconclusiveCode(progress: VersionProgress): ProblemCode {
   return classifyInconclusive({ phase: progress.phase, isCaught: isCaught(progress), losesData: losesData(progress) })
 }
@@ -110,7 +116,7 @@ function findOldVersionProblems(state: PeerState, now: Now): Problem[] {
     const fault = findSimulationFault(state, version, now)
     return fault === undefined ? [] : [{ code: 'simulationFails', version, cause: fault.cause }]
   })
-  // Versions retire in order, so the newest one stands for the others.
+  // Versions retire in order, so it is enough to report the newest one that was retired after a failure.
   const version = Math.max(0, ...[...state.versions.keys()].filter(each => findRetirementFault(state, each)))
   const cause = findRetirementFault(state, version)
   return cause === undefined ? failing : [...failing, { code: 'retiredAfterFailure', version, cause }]
@@ -125,7 +131,7 @@ function troubleOf(state: PeerState, progress: VersionProgress): Found {
   }
   if (phase === 'trial' && trial?.failure !== undefined) return { code: 'trialFailed', cause: trial.failure }
   const doubt = whyInconclusive(progress)
-  // No answer of the operator would let a halted version go on.
+  // Do not report an inconclusive rehearsal of a halted or forked version, because no decision of the operator would let it continue.
   if (doubt === undefined || (phase !== 'trial' && haltOrForkOf(state, version) !== undefined)) return undefined
   return { code: inconclusiveCode(progress), cause: doubt }
 }
@@ -135,16 +141,20 @@ function leftOutOf({ running }: PeerState, { version, leftOut }: VersionProgress
   return { code: 'leftOut', cause: 'its simulation object keeps failing', endsByItself: true }
 }
 
-/** Returns the waits of a version in the order in which a person must end them. The trial of an update ends by itself. */
+/**
+ * Returns the waits of a version, in the order in which a person must resolve them. The trial of an update of Instar has none, because it
+ * always ends by itself.
+ */
 function waitsOf(state: PeerState, progress: VersionProgress, now: Now): Found[] {
   const { version, phase, isUpdate } = progress
   if (phase === 'trial') return isUpdate ? [] : [networkWait(state, progress, now), trialWait(state, progress, now)]
   if (!isAhead(state, progress) || isStopped(phase) || isFailurePhase(phase) || isSwitching(phase)) return []
-  // No remedy for a wait would let a halted version go on. The journal can hold an order for a version that the log lacks.
+  // Report no waits for a halted version, because resolving them would not let it continue. Also skip a version that the log lacks, which
+  // happens if the journal has an operator's command for it.
   if (state.halted.has(version) || version > state.log.length) return []
   const machine = isUpdate ? updateWait(state, progress, now) : machineWait(state, progress, now)
   if (isUpdate ? phase !== 'waiting' : version !== nextVersion(state)) return [machine]
-  // A crash loop needs no person here, because the peer then upgrades without a running host.
+  // A crash loop of the host is not reported as a wait, because the peer can upgrade without a running host.
   const own = isUpdate
     ? [machine]
     : [refusalWait(state, version), machine, state.host.loopCrashes > 0 ? undefined : hostWait(state)]
@@ -154,7 +164,7 @@ function waitsOf(state: PeerState, progress: VersionProgress, now: Now): Found[]
 
 function networkWait(state: PeerState, progress: VersionProgress, now: Now): Found {
   if (now.wallMs >= state.freshUntilMs) return { code: 'trust' }
-  // For a version of the service, the status names the failed peers instead.
+  // Only an update of Instar needs a cause here. For a version of the service, the status names the failed peers instead.
   if (isPaused(state, progress, now)) return { code: 'failures', cause: progress.isUpdate && progress.reason }
   const gate = healthGate(state, progress.version, now)
   return gate.open ? undefined : { code: 'documents', cause: gate.why }
@@ -164,7 +174,7 @@ function hostWait({ host }: PeerState): Found {
   return host.status === 'down' && host.failures > 1 ? { code: 'attempt' } : undefined
 }
 
-/** A database that restarts comes back by itself, so a short outage needs no person. */
+/** A database outage needs a person only after this time. A shorter outage is probably a restart, which ends by itself. */
 const outageMsMax = 60_000
 
 function trialWait(state: PeerState, progress: VersionProgress, now: Now): Found {
@@ -177,7 +187,10 @@ function trialWait(state: PeerState, progress: VersionProgress, now: Now): Found
   return hostWait(state) ?? (lacksVerdict ? { code: 'verdict', cause: reason } : undefined)
 }
 
-/** A download ends after 20 seconds without a byte. So one that has run for longer than this is making progress. */
+/**
+ * A download is aborted after 20 seconds without data. So an attempt that has run for longer than this limit must be receiving data, and is
+ * not stalled.
+ */
 const stalledDownloadMs = 25_000
 
 function isStalled({ bundles }: PeerState, bundle: string, now: Now): boolean {
@@ -192,7 +205,10 @@ function refusalWait(state: PeerState, version: number): Found {
   return canRunHere && refusedVersion(state)?.version !== version ? undefined : { code: 'machine' }
 }
 
-/** One failed attempt needs no person, because the peer retries. */
+/**
+ * Finds a wait with a local cause, such as missing resources or a failing download. A single failed attempt needs no person, because the
+ * peer retries.
+ */
 function machineWait(state: PeerState, progress: VersionProgress, now: Now): Found {
   const { version, phase, attempt, rehearsal, lack, neededConfig, reason, cause } = progress
   const lost = state.lostCode?.bundle
@@ -227,7 +243,8 @@ function gateWait(state: PeerState, progress: VersionProgress, now: Now): Found 
   if (!policy.open)
     return policy.cause.kind === 'time' && policy.cause.untilMs === undefined ? { code: 'window', cause } : undefined
   if (!downtimeGate(state, progress).open) return { code: 'pause', cause }
-  // A job ends by itself, but a wrong check never passes. The peer cannot know which it is, so it reports a long wait.
+  // The `settled` check fails while the program runs a job, which ends by itself. But a faulty check fails for ever. The peer cannot tell
+  // the two apart, so it reports only a long wait.
   const busyMs = now.monoMs - (state.settled.busySinceMonoMs ?? Infinity)
   if (busyMs >= state.config.timing.introduceGraceMs && !settledGate(state, progress, now).open)
     return { code: 'settled', cause }

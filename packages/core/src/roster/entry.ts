@@ -5,15 +5,18 @@ import type { Phase } from '../phase.js'
 import { findLineage, type VersionLog } from '../version-log/version-log.js'
 import { toIsoTime } from '../codec/iso-time.js'
 
-/** What this peer knows about another one. */
+/** This peer's record of another peer: its newest announcement, its liveness and its admission. */
 export interface RosterEntry {
   readonly announcement: Announcement
   /** When the newest announcement arrived, by this peer's monotonic clock (§13). */
   readonly heardMonoMs: number
-  /** Since when the peer has been silent: stopped, dead or cut off. Undefined while it is live, however old its announcement is. */
+  /**
+   * The monotonic time since which the peer has been silent, which means stopped, crashed or disconnected. Undefined while the peer is
+   * live, even if its announcement is old.
+   */
   readonly silentMonoMs?: number | undefined
   readonly admission: Admission
-  /** Maps each version that failed or is inconclusive at the other peer to the monotonic time at which this peer first learned of that (§1). */
+  /** Maps each version that failed or is inconclusive at the other peer to the monotonic time at which this peer first received that report (§1). */
   readonly troubleMonoMs: ReadonlyMap<number, number>
   /** The peer's cached position in the most recently evaluated roll-out. The cache avoids computing a hash for each announcement. */
   placed?: Placed | undefined
@@ -62,7 +65,7 @@ export function silentForMs(entry: RosterEntry, monoMs: number): number {
   return isLive(entry) ? 0 : Math.max(1, Math.round(monoMs - silentFromMonoMs(entry)))
 }
 
-/** Whether decisions still count on a peer: it is live, or has been silent for at most `patienceMs`. */
+/** Whether decisions still treat a peer as reachable: it is live, or has been silent for at most `timeoutMs`. */
 export function isReachable(entry: RosterEntry, monoMs: number, patienceMs: number): boolean {
   return monoMs - silentFromMonoMs(entry) <= patienceMs
 }
@@ -80,7 +83,10 @@ export function admittedPeers(
   return [...knowledge.roster.values()].filter(entry => isAdmitted(knowledge, entry, now)).sort(byPeer)
 }
 
-/** Returns the member with the oldest version that it can still run, even a silent or lapsed one. The lowest id breaks a tie. */
+/**
+ * Returns the member with the lowest `floor`, which is the oldest version that a peer can still run. Silent and lapsed members count too.
+ * The lowest peer id breaks a tie.
+ */
 export function memberFurthestBehind(state: {
   readonly roster: { values(): Iterable<RosterEntry> }
 }): RosterEntry | undefined {
@@ -98,7 +104,7 @@ export function byPeer(a: RosterEntry, b: RosterEntry): number {
   return a.announcement.peer < b.announcement.peer ? -1 : a.announcement.peer > b.announcement.peer ? 1 : 0
 }
 
-/** Returns what a peer announces about a version. A failure still counts after a repair has superseded the version. */
+/** Returns the progress that a peer announces for a version. If the version failed there and was superseded later, the result is that failure. */
 export function announcedProgress(
   { pastFailures, versions }: Pick<Announcement, 'pastFailures' | 'versions'>,
   version: number
@@ -138,7 +144,7 @@ export function serves(announcement: Announcement, version: number): boolean {
   return served !== undefined && served[0] <= version && version <= served[1]
 }
 
-/** Whether the peer announces that it cannot go on to this version, for a reason of its own. */
+/** Whether the peer announces that a local cause, such as a full disk, keeps it from upgrading to this version. */
 export function isBlockedAt({ versions }: Announcement, version: number): boolean {
   return versions.some(each => each.version === version && each.isBlocked === true)
 }
@@ -159,7 +165,7 @@ export type Admission =
       readonly invitation?: string
       /** The peer that has confirmed the use of the invitation. Without it, the certificate expires with the invitation. */
       readonly witness?: string
-      /** The length of a limited membership. */
+      /** The duration of the membership, if it is limited. */
       readonly memberMs?: number
     }
   /** The peer is not admitted. It can connect and sync, but cannot call, and its announcements have no effect on decisions. */

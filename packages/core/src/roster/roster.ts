@@ -5,8 +5,8 @@ import { isLive, isNewer, isReachable, silentFromMonoMs, type Admission, type Ro
 import { isSameViewpoint, silenceLimitsMs, Tallies, type Viewpoint } from './tally.js'
 import { SortedList } from './sorted-list.js'
 
-// The roster holds what this peer knows about all other peers. Lifecycle rules do not scan it. They run queries (count.ts), whose results
-// the roster caches and updates incrementally (decision 17). Three things can change a result:
+// The roster holds this peer's records of all other peers. Lifecycle rules do not scan it. They run queries (count.ts), whose results the
+// roster caches and updates incrementally (decision 17). Three things can change a result:
 //
 // - A peer's entry changes. The roster recounts only that peer.
 // - Time passes. The roster recounts the peers that have gone silent, or whose certificate has become valid or expired.
@@ -14,7 +14,7 @@ import { SortedList } from './sorted-list.js'
 
 /** The maximum number of unadmitted peers whose announcements the roster keeps. Those announcements are for display only. */
 export const strangersMax = 1000
-/** When this many admitted peers are known, announcements of further ones are ignored. */
+/** The maximum number of admitted peers in the roster. Beyond it, announcements of new admitted peers are ignored. */
 export const admittedMax = 100_000
 
 const noTrouble: RosterEntry['troubleMonoMs'] = new Map()
@@ -22,7 +22,7 @@ const noTrouble: RosterEntry['troubleMonoMs'] = new Map()
 /** The newest announcement of every other peer. Only `step` may change the entries. */
 export class Roster {
   readonly #entries = new Map<string, RosterEntry>()
-  /** Only the silent peers. */
+  /** The entries of silent peers, sorted by the time at which they became silent. */
   readonly #bySilence = new SortedList(orderedBy(silentFromMonoMs))
   readonly #strangers = new SortedList(orderedBy(entry => entry.heardMonoMs))
   readonly #shared = new SharedParts()
@@ -39,7 +39,10 @@ export class Roster {
     return this.#revision
   }
 
-  /** Rises when a member joins or leaves, or changes its certificate, class, name, labels, groups or liveness. A roll-out changes none of these. */
+  /**
+   * A counter that increases when a member joins or leaves, or changes its certificate, class, name, labels, groups or liveness. A roll-out
+   * changes none of these.
+   */
   get membershipChanges(): number {
     return this.#membershipChanges
   }
@@ -63,12 +66,12 @@ export class Roster {
     return this.#entries.values()
   }
 
-  /** Returns the entries of the peers without a certificate that counts. The most recently heard peer comes first. */
+  /** Returns the entries of the peers that have no accepted certificate. The peer with the most recently received announcement comes first. */
   strangers(): RosterEntry[] {
     return this.#strangers.toArray().reverse()
   }
 
-  /** Returns all entries. The peer that has been silent for longest comes last. */
+  /** Returns all entries: first the live peers, and then the silent ones. The peer that has been silent for longest comes last. */
   liveFirst(): RosterEntry[] {
     return [...this.values()].filter(isLive).concat(this.#bySilence.toArray().reverse())
   }
@@ -115,7 +118,10 @@ export class Roster {
     return changed
   }
 
-  /** Deletes the peers that have been silent for `departedAfterMs`, except members, even lapsed ones. Returns the deleted ids. */
+  /**
+   * Deletes the unadmitted peers that have been silent for `departedAfterMs`, and returns their ids. Members are kept, even if their
+   * certificate has expired.
+   */
   forgetDeparted(departedAfterMs: number, { monoMs }: Now): string[] {
     const departed = this.#bySilence
       .range(
@@ -153,9 +159,7 @@ export class Roster {
     this.#tallies?.update(this.get(peer), this.#now, this.get(peer), this.#now)
   }
 
-  /**
-   * Returns the cached query results, updated for this viewpoint and time. Time may have moved forwards or backwards since the last call.
-   */
+  /** Returns the cached query results, updated for this query context and time. Time may have moved forwards or backwards since the last call. */
   talliesAt(viewpoint: Viewpoint, now: Now): Tallies {
     if (this.#tallies === undefined || !isSameViewpoint(this.#tallies.viewpoint, viewpoint))
       this.#tallies = new Tallies(viewpoint)
@@ -203,12 +207,16 @@ export class Roster {
   }
 }
 
-/** Compares by identity, because the roster keeps the same objects while they stay equal. */
+/**
+ * Whether two entries have the same membership data. A comparison by identity is enough, because the roster reuses an object as long as its
+ * content is unchanged.
+ */
 function isSameMembership(a: RosterEntry | undefined, b: RosterEntry | undefined): boolean {
   if (a?.admission.by !== 'certificate') return b?.admission.by !== 'certificate'
   if (a.admission !== b?.admission || (a.silentMonoMs === undefined) !== (b.silentMonoMs === undefined)) return false
   const [was, is] = [a.announcement, b.announcement]
-  // After a class was renamed, the running version decides whether the certificate fits.
+  // If the announced class name differs from the certificate's, the class may have been renamed. The certificate's validity then also
+  // depends on the running version.
   const hasSameClass = was.class === is.class && (is.class === a.admission.class || was.running === is.running)
   return hasSameClass && was.name === is.name && was.labels === is.labels && was.groups === is.groups
 }

@@ -1,16 +1,17 @@
-// How the members of a group agree on who may go down (§3). This is Raymond's k-mutual exclusion, carried by announcements.
+// The protocol by which the members of a group agree on which of them may go down (§3). It is Raymond's k-mutual exclusion algorithm, with
+// announcements as its messages.
 //
 // A member announces a request. Each other member that is up announces a grant of that request. The member has a slot when fewer than
-// `limit` grants are missing. A member that is down, cut off or slow grants nothing, and so counts against the limit.
+// `limit` grants are missing. A member that is down, disconnected or slow grants nothing, and so counts against the limit.
 //
-// A member that grants a request starts its own request over. So a member only ever goes down on a request that is younger than all
-// requests that it has granted. Now take any `limit` + 1 members that are down. The one with the youngest request got no grant from the
-// others, and so it had no slot. This argument needs no clock, no stored data and no order of messages.
+// A member that grants a request replaces its own request with a new one. So a member goes down only with a request that is newer than all
+// requests that it has granted. Now suppose that `limit` + 1 members are down. The member with the newest request got no grant from the
+// `limit` others, so it cannot have had a slot. This proof relies on no clock, no stored data and no order of messages.
 
 import { grantsMax, groupsPerPeerMax, type AnnouncedSlot } from '../announcement/announcement.js'
 import { sha256Hex } from '../codec/hash.js'
 
-/** Members of which at most `limit` may be down at once. */
+/** A group of members, of which at most `limit` may be down at the same time. */
 export interface Group {
   /** The name of a signed group. The default group of a replicated program has none. */
   readonly group?: string
@@ -20,18 +21,19 @@ export interface Group {
 }
 
 /**
- * Returns the signed groups, and one group for the peers of a replicated program (`replicas`) that are in none of them. That group has a
- * limit of 1. Its limit is 0 if other replicas are in signed groups, because those may share a cluster with peers that they do not count.
+ * Returns the signed groups, plus a default group for those peers of a replicated program (`replicas`) that are in no signed group. The
+ * default group has a limit of 1. Its limit is 0 if other replicas are in signed groups. Those replicas may belong to the same cluster, but
+ * do not count the default group's members against their limit.
  */
 export function limitedGroups(signed: readonly Group[], replicas: readonly string[]): readonly Group[] {
   const members = replicas.filter(peer => !signed.some(each => each.members.includes(peer))).sort()
   return members.length === 0 ? signed : [...signed, { members, limit: members.length === replicas.length ? 1 : 0 }]
 }
 
-/** Each step needs the same few hashes many times. */
+/** Caches the hashes of groups, because each step needs the same few hashes many times. */
 const listIds = new Map<string, string>()
 
-/** Identifies the members and the limit of a group. */
+/** Returns a short hash of a group's members and limit. Members compare these hashes to check that they define the group in the same way. */
 export function listIdOf({ limit, members }: Group): string {
   const text = `${limit} ${members.join()}`
   const id = listIds.get(text) ?? sha256Hex(text).slice(0, 12)
@@ -40,14 +42,14 @@ export function listIdOf({ limit, members }: Group): string {
   return id
 }
 
-/** What a member has announced last. */
+/** A group member, with the running version and the slot state from its newest announcement. */
 export interface Member {
   readonly peer: string
   readonly running: number
   readonly slot: AnnouncedSlot
 }
 
-/** What one member knows. */
+/** One member's view of its groups, which is the input of the slot protocol. */
 export interface SlotView {
   readonly self: Member
   /** The groups of this member. */
@@ -56,7 +58,10 @@ export interface SlotView {
   readonly others: ReadonlyMap<string, Member>
 }
 
-/** Why another member counts against the limit. Only `silent` can end by a request. */
+/**
+ * Why another member counts against the group's limit. `silent` means that its grant is missing, which is the only blocker that a slot
+ * request can remove.
+ */
 export type Obstacle = Exclude<AnnouncedSlot['standing'], 'up'> | 'ahead' | 'otherList' | 'silent'
 
 /** A group in which a member has no slot, with the other members that count against the limit. */
@@ -87,25 +92,33 @@ function fullGroup(view: SlotView, counts: (obstacle: Obstacle) => boolean): Ful
   return undefined
 }
 
-/** Returns why another member counts against the limit of a list (see `listIdOf`), or undefined if it has granted this member's request. */
+/**
+ * Returns why another member counts against a group's limit, or undefined if it has granted this member's request. `list` is the group's
+ * hash; see `listIdOf`.
+ */
 export function obstacleAt({ self, others }: SlotView, list: string, peer: string): Obstacle | undefined {
   const other = others.get(peer)
   if (other === undefined) return 'silent'
   const { standing, lists, request, grants } = other.slot
-  // Members that are behind take turns among themselves. Otherwise no repair could replace a `caughtUp` check that always fails.
+  // Members with the status `behind` can grant slots to each other. Otherwise, a `caughtUp` check that fails at all members would block the
+  // repair that fixes it.
   if (standing !== 'up' && !(standing === 'behind' && self.slot.standing === 'behind')) return standing
-  // A member with another list may grant requests of members that this one does not count.
+  // The other member defines the group differently. It may grant requests of members that this member does not count, so its grant is not
+  // safe to use.
   if (!lists.includes(list)) return 'otherList'
   if (self.slot.request !== undefined && grants.includes(self.slot.request)) return undefined
   return request !== undefined && byTurn(other, self) < 0 ? 'ahead' : 'silent'
 }
 
-/** Breaks ties between requests. Older versions go first, so that the members stay close together. */
+/** Orders competing slot requests. The member with the older version goes first, so that the members' versions stay close together. */
 function byTurn(a: Member, b: Member): number {
   return a.running - b.running || (a.peer < b.peer ? -1 : 1)
 }
 
-/** Returns the requests that this member is willing to grant. While it asks itself, it grants only those that come before its own. */
+/**
+ * Returns the slot requests that this member is willing to grant. While it requests a slot itself, it grants only requests with a higher
+ * priority than its own.
+ */
 export function requestsToGrant({ self, others }: SlotView, isAsking: boolean): readonly string[] {
   return [...others.values()]
     .filter(other => !isAsking || byTurn(other, self) < 0)
@@ -114,16 +127,16 @@ export function requestsToGrant({ self, others }: SlotView, isAsking: boolean): 
     .slice(0, grantsMax)
 }
 
-/** What a member knows about itself when it answers. */
+/** The local inputs from which a member computes its next slot request and grants. */
 export interface SlotIntent {
   readonly wantsSlot: boolean
   /** Whether the member has checked its service since it first saw this request. */
   readonly isChecked: (request: string) => boolean
-  /** Returns an id that no request has had before, even before a restart. */
+  /** Returns a request id that has never been used, not even before a restart. */
   readonly newRequest: () => string
 }
 
-/** Returns what this member announces next. `view.self` has its current standing, and its previous request and grants. */
+/** Returns the slot state that this member announces next. `view.self` contains the member's current status, and its previous request and grants. */
 export function nextSlot(view: SlotView, { wantsSlot, isChecked, newRequest }: SlotIntent): AnnouncedSlot {
   const { standing, request, grants } = view.self.slot
   const lists = view.groups.map(listIdOf)

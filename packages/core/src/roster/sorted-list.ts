@@ -26,11 +26,11 @@ function* itemsOf<T>(parts: Iterable<Iterable<T>>): Generator<T> {
 }
 
 /**
- * A sorted list of distinct items. It consists of short arrays, so a change moves few items even in a long list. Libraries such as
- * sorted-btree search by a key, while the roster needs the search by a condition of `range`.
+ * A sorted list of distinct items. It is stored in short arrays, so an insertion or deletion moves few items even in a long list. Libraries
+ * such as sorted-btree do not fit, because they search by key, while the roster searches by predicate (see `range`).
  */
 export class SortedList<T> implements Sequence<T> {
-  /** No chunk is empty. */
+  /** The items in order, split into short arrays. No chunk is empty. */
   readonly #chunks: T[][] = []
   readonly #isBefore: (a: T, b: T) => boolean
   readonly #chunkLengthMax: number

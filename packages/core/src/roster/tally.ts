@@ -21,9 +21,9 @@ export interface CountedPeer {
   readonly entry: RosterEntry
   readonly announcement: Announcement
   /**
-   * The peer has committed the versions up to this one. It is 0 if the peer runs a version that this peer does not know, because
-   * that version may have replaced a bad one that the peer has skipped or given up.
-   * It is also 0 if the peer has committed a version on the other side of a fork.
+   * The newest version that the other peer has committed. It is 0 if that peer runs a version that the local peer does not know. The
+   * unknown version may have replaced a bad one that the other peer has skipped or abandoned.
+   * It is also 0 if the other peer has committed a version on the other side of a fork.
    */
   readonly committed: number
   /** The first version at which the peer follows another history (§6), or Infinity. */
@@ -38,7 +38,7 @@ export interface CountedPeer {
    * stop an upgrade.
    */
   readonly objectsAs: Lineage | undefined
-  /** The key of that class; see `classKey`. */
+  /** The key of the class in `objectsAs`; see `classKey`. */
   readonly objectsIn: string | undefined
   /** Whether the peer is live, or has been silent for at most `unreachableAfterMs`. */
   readonly isReachable: boolean
@@ -70,7 +70,8 @@ function toCountedPeer(viewpoint: Viewpoint, entry: RosterEntry | undefined, now
 
 function committedOf(log: VersionLog, { floor, running, versions }: Announcement): number {
   if (Math.max(floor, running.version) > log.length) return 0
-  // A repair can end the trial of the version that it supersedes. That version is then the peer's floor, although it has never passed.
+  // A repair can cut short the trial of the version that it supersedes. That version then becomes the peer's `floor` without having passed
+  // its trial, so it must not count as committed.
   const isSuperseded = versions.some(({ version, phase }) => version === floor && phase === 'superseded')
   return isSuperseded ? floor - 1 : floor
 }
@@ -148,7 +149,7 @@ export interface Listing<Item> {
   readonly isVolatile?: boolean
 }
 
-/** Lists peer ids in ascending order, so that peers with the same knowledge produce the same list. */
+/** Makes a roster query list peer ids in ascending order, so that peers with the same roster produce the same list. */
 export const byId: Listing<string> = { itemOf: ({ announcement }) => announcement.peer, isBefore: (a, b) => a < b }
 
 /** The cached result of a roster query, updated incrementally as peers change. */
@@ -217,7 +218,7 @@ export class Tallies {
     this.viewpoint = viewpoint
   }
 
-  /** Whether a query result has changed that was read since the last call of `watchReads`. */
+  /** Whether any query result that was read since the last call of `watchReads` has changed. */
   get hasChanged(): boolean {
     return this.#hasChanged
   }

@@ -1,5 +1,6 @@
-// Decides which losses stop a release at this peer (R28). Only two things accept a loss: the authors' declaration of its name, and an
-// approval by the operator who has seen it. A resume does not, because another peer may lose something else.
+// A rehearsal counts the data before and after a migration. This file decides which data losses stop a release at this peer (R28). A loss
+// is accepted only if the authors have declared it by name, or if the operator has seen and approved it. A resume accepts no loss, because
+// each peer may lose different data.
 
 import { listOpenLosses, markAccepted, type CountOrder, type DataCount, type Loss } from '../health/data-count.js'
 import { traitsOf } from '../traits.js'
@@ -9,13 +10,19 @@ import { findLastRelease, keepRehearsed } from './replays.js'
 import type { PeerState, VersionProgress } from './state.js'
 import type { Turn } from './turn.js'
 
-/** Returns what the rehearsal of the upgrade from the running version must know for its count. Undefined for a revert, which never waits. */
+/**
+ * Returns the settings for counting the data in the rehearsal of an upgrade: the losses that the authors have declared. Returns undefined
+ * for a revert, which never waits for a count.
+ */
 export function countOrderFor({ log, lineage, running }: Readonly<PeerState>, version: number): CountOrder | undefined {
   if (lineage === undefined || entryOf(log, version).descriptor.reverts !== undefined) return undefined
   return { declared: listDeclaredDrops(log, lineage, running, version) }
 }
 
-/** Lists the `drops` of all releases that an upgrade crosses, also in other channels. Superseded and reverted releases declare nothing. */
+/**
+ * Lists the intended data losses (`drops`) that are declared by all releases that an upgrade includes, also those of other channels.
+ * Superseded and reverted releases are ignored.
+ */
 export function listDeclaredDrops(log: VersionLog, lineage: Lineage, from: number, to: number): string[] {
   const had = new Set(ancestryOf(log, [from]))
   const crossed = ancestryOf(log, [to]).filter(each => !had.has(each) && supersederOf(log, each) === undefined)
@@ -23,8 +30,7 @@ export function listDeclaredDrops(log: VersionLog, lineage: Lineage, from: numbe
 }
 
 /**
- * Returns the count that the peer keeps after a rehearsal, with its accepted losses marked.
- *
+ * Merges a rehearsal's new data count with the previous one, and marks the losses that the authors or the operator have accepted.
  * @param last the previous count of the same upgrade
  */
 export function reconcileCount(
@@ -37,13 +43,17 @@ export function reconcileCount(
   const losses = markAccepted(count, order.declared).losses.map((loss): Loss =>
     earlier.some(each => isApprovedBy(each, loss)) ? { acceptedBy: 'operator', ...loss } : loss
   )
-  // A count with a new gap may have missed a known loss. The earlier count then remains the reference.
+  // If the new count could not cover data that the previous count covered, it may have missed a known loss. The previous figures and that
+  // loss are then kept.
   const isNarrower = count.gaps.some(each => last?.gaps.includes(each) === false)
   const missed = isNarrower ? earlier.filter(each => !losses.some(loss => isSameData(each, loss))) : []
   return { ...count, ...(missed.length > 0 && last), losses: [...losses, ...missed] }
 }
 
-/** Live data changes between two rehearsals. So an approval also covers a lost share that is larger by under ten points. */
+/**
+ * Whether the operator's approval of an earlier loss covers this loss. Live data changes between two rehearsals, so the lost share may be
+ * larger by less than ten percentage points.
+ */
 function isApprovedBy(shown: Loss, loss: Loss): boolean {
   const isSimilar = shown.after / shown.before - loss.after / loss.before < 0.1
   return shown.acceptedBy === 'operator' && isSameData(shown, loss) && isSimilar
@@ -53,7 +63,10 @@ function isSameData(one: Loss, other: Loss): boolean {
   return one.kind === other.kind && one.name === other.name
 }
 
-/** Accepts the losses that stop a version now. The caller has checked that the operator was shown exactly these. */
+/**
+ * Marks the data losses that currently stop a version as accepted by the operator. The caller has checked that the operator was shown
+ * exactly these losses.
+ */
 export function approveLosses(turn: Turn, progress: VersionProgress): void {
   const { passed } = progress.rehearsal
   if (passed?.count === undefined || listOpenLosses(passed.count).length === 0) return
@@ -61,7 +74,7 @@ export function approveLosses(turn: Turn, progress: VersionProgress): void {
   keepRehearsed(turn, progress, { ...passed, count: { ...passed.count, losses } })
 }
 
-/** Returns the count of the release that this peer has rehearsed or installed last. Undefined if that release converts no state. */
+/** Returns the data count of the release that this peer has rehearsed or installed last. Undefined if that release converts no state. */
 export function findLastCount(
   state: Readonly<PeerState>,
   version = findLastRelease(state)

@@ -47,9 +47,9 @@ export type Effect =
       readonly replays?: true
       /** Set if the rehearsal also counts the data. */
       readonly counts?: CountOrder
-      /** Set if the rehearsal only replays samples: of the entries, and of recent queries. */
+      /** Set if the rehearsal only replays samples of stored entries and of recent queries. */
       readonly isSample?: true
-      /** Set if such a rehearsal has no entries to replay. */
+      /** Set if a rehearsal with `isSample` replays only queries, and no stored entries. */
       readonly skipsEntries?: true
     }
   /** Stop a `rehearse` or `rehearseState` whose result is no longer needed. */
@@ -86,7 +86,7 @@ export type Effect =
     }
   /** Run the `ready` check of the running program, and then this check. */
   | { readonly effect: 'checkProgram'; readonly id: number; readonly check: 'caughtUp' | 'settled' }
-  /** Ask whether the databases among these volumes answer (§15). With `stopsProgram`, first stop the service, and report its exit. */
+  /** Check whether the databases among these volumes respond (§15). With `stopsProgram`, first stop the service, and report its exit. */
   | {
       readonly effect: 'checkDatabases'
       readonly id: number

@@ -15,9 +15,9 @@ export type GateState =
       readonly open: false
       readonly gate: GateName
       readonly rule: string
-      /** Instar's own words. */
+      /** The public text of the reason, which quotes no output of the service. */
       readonly reason: string
-      /** The same reason with its code, and with any output that it quotes. */
+      /** The structured form of `reason`, with its code and any quoted output of the service. */
       readonly why: Words
       /**
        * The peers that this peer waits for. The list can be huge, so it is not copied. Read it before the next call of `step` changes it.
@@ -36,8 +36,10 @@ export interface WaitCause {
   readonly untilMs?: number
 }
 
+/** The state of a gate that does not block the upgrade. */
 export const open: GateState = Object.freeze({ open: true })
 
+/** Creates the state of a gate that blocks the upgrade. `rule` cites the rule that closes the gate, such as `R21`. */
 export function closed(
   gate: GateName,
   rule: string,

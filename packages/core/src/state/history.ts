@@ -42,7 +42,7 @@ export function trustVersion(state: PeerState, descriptor: Descriptor): void {
   state.trusted = appendVersion(state.trusted.slice(0, descriptor.version - 1), descriptor)
 }
 
-/** Adds the new versions above the running one, in the phase `known`. */
+/** Creates a progress record in the phase `known` for each new version above the running one. */
 export function learnVersions(turn: Turn): void {
   const { state } = turn
   if (state.lineage === undefined) return
@@ -128,7 +128,8 @@ export function followTrusted(turn: Turn): void {
     // continue from their old phases.
     for (const { version } of state.versions.values()) if (version >= at) setPhase(turn, version, 'known')
   }
-  // An approval, even one from before the join, must not pass to another version with the same number.
+  // Delete the progress of the rejected versions, including approvals from before this peer joined. Otherwise an approval would carry over
+  // to a different version with the same number.
   for (const version of [...state.versions.keys()]) if (version >= at) state.versions.delete(version)
   state.log = trusted
 }
@@ -141,7 +142,7 @@ function setNumberBack(turn: Turn, { since, className }: Lineage, version: numbe
     state.joinedAt = version
     entries.push({ type: 'joined', lineage: { since, className }, version, chainId })
   }
-  // The peer may have retired this number already. It must serve the number again, or it would serve nothing.
+  // The peer may already have retired the version to which it returns. It must serve that version again, or it would serve nothing.
   if (state.versions.get(version)?.phase === 'retired') setPhase(turn, version, 'committed')
   state.lowest = Math.min(state.lowest, version)
   state.running = version
@@ -218,8 +219,8 @@ function logThrough(trusted: VersionLog, others: readonly Descriptor[], tip: Ver
 }
 
 /**
- * Updates `lineage.channel`, and `lineage.ran`, the list of superseded versions that this object has run (§4). A version that only this peer has
- * skipped is listed too, because it stays on the upgrade path.
+ * Updates `lineage.channel` and `lineage.ran`, which lists the superseded versions that this object has run (§4). The list also includes a
+ * version that this peer has skipped by its own decision, because such a version stays on the upgrade path.
  */
 export function updateRanVersions(state: PeerState): void {
   const { lineage, log, versions, joinedAt, running } = state
@@ -240,7 +241,7 @@ export function isSkipped({ log, lineage, running }: Readonly<PeerState>, versio
   return lineage !== undefined && version < running && !upgradePathTo(log, lineage, running).includes(version)
 }
 
-/** Cancels the rehearsal of a version, and forgets the decision of its schedule. */
+/** Cancels the rehearsal of a version, and discards the cached decision of its schedule. */
 export function stopWork(turn: Turn, progress: VersionProgress): void {
   if (progress.phase === 'rehearsing' && progress.effect !== undefined)
     turn.effects.push({ effect: 'cancelRehearsal', id: progress.effect })
@@ -249,7 +250,7 @@ export function stopWork(turn: Turn, progress: VersionProgress): void {
   progress.waited = newWaited()
 }
 
-/** Returns a version to the phase `known`, and forgets the results of earlier attempts. */
+/** Returns a version to the phase `known`, and clears the results of earlier attempts. */
 export function startAgain(turn: Turn, progress: VersionProgress): void {
   progress.attempt = 0
   progress.retryMonoMs = 0
@@ -259,9 +260,8 @@ export function startAgain(turn: Turn, progress: VersionProgress): void {
 }
 
 /**
- * Returns the removed feature that this peer needs to run a version, to upgrade to it, or to roll back from its trial.
- *
- * @param from the version at the other end of the upgrade or rollback
+ * Returns a feature that was removed from Instar, if this peer needs it to run a version, to upgrade to it, or to roll back from its trial.
+ * @param from the version from which the peer upgrades, or to which it rolls back
  */
 export function removedFeatureAt(
   state: Readonly<PeerState>,

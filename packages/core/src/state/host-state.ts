@@ -28,9 +28,9 @@ export interface HostState extends CrashCounts {
   building: Set<number>
   /** The last known version of the stored state. Undefined if there is no state yet. */
   stateVersion: number | undefined
-  /** The record of that state; see `StateMeta.steps`. */
+  /** The names of the migration steps that have run on the stored state; see `StateMeta.steps`. */
   steps?: readonly string[] | undefined
-  /** The host can no longer write its state. Another process with the same plan must replace it. */
+  /** Whether the host can no longer write its state, for example after a full disk. A new process with the same plan must then replace it. */
   isSpent: boolean
   /** How many times the service's configuration has changed. The next host plan copies this value. */
   configChanges: number | undefined
@@ -58,9 +58,12 @@ export interface HostState extends CrashCounts {
   suspect: { readonly revision: number; readonly times: number } | undefined
   /** When the host last started, on the monotonic clock. */
   upMonoMs: number
-  /** Since when a program may try to come up without blame. Undefined once it has come up; see `isStillStarting`. */
+  /**
+   * The monotonic time at which the program's start timeout began. Until the timeout ends, the peer retries a failed start without treating
+   * the version as faulty. Undefined once the program has started; see `isStillStarting`.
+   */
   startingMonoMs: number | undefined
-  /** The version after whose failed start the old version did not start either. Cleared when any version has started. */
+  /** Set to a new version if it failed to start, and the old version then failed to start too. Cleared when any version has started. */
   downSince: number | undefined
   /** Crashes since the start of the peer. */
   crashes: number
@@ -104,7 +107,7 @@ export interface MachineFacts {
   readonly platform: string
   /** The release of Node, for example `24.1.0`. */
   readonly node: string
-  /** Whether the files of Instar have changed since the peer started. A new host might then fail, through no fault of its version. */
+  /** Whether the files of Instar have changed on disk since the peer started. A new host might then fail even if the service's code is correct. */
   readonly isInstarReplaced?: boolean
   /** Bytes that this process can still write to the disk of the data directory. */
   readonly freeDiskBytes?: number
@@ -114,6 +117,7 @@ export interface MachineFacts {
   readonly freeMemoryBytes?: number
 }
 
+/** The latest measurement of this machine's resources, and the id of the effect that is taking the next one. */
 export interface Machine {
   measuring: number | undefined
   facts: MachineFacts | undefined
@@ -138,6 +142,9 @@ export interface OldState {
   readonly sinceMs: number
   /** The approximate size on disk. */
   readonly bytes: number
-  /** Set if a restore has replaced this state. Its last writes exist nowhere else, so a clean-up sets it aside instead of deleting it. */
+  /**
+   * Set if a restore has replaced this state. This backup is the only copy of its last writes, so a clean-up moves it aside instead of
+   * deleting it.
+   */
   readonly isUnique?: true
 }

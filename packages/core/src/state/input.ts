@@ -37,10 +37,10 @@ export type Fact =
        */
       readonly others?: readonly Descriptor[]
       readonly launch?: Launch
-      /** Whether the stored announcements follow this input. No lifecycle rule then runs before `rosterLoaded`. */
+      /** Whether the stored announcements are sent after this input. If so, no lifecycle rule runs until the event `rosterLoaded`. */
       readonly isLoadingRoster?: boolean
     }
-  /** The service does not read the members, so it may start while the roster is being loaded. */
+  /** The service does not use the member list, so it may start while the roster is still being loaded. */
   | { readonly fact: 'serveFirst' }
   /** All stored announcements are in the roster. */
   | { readonly fact: 'rosterLoaded' }
@@ -79,7 +79,10 @@ export type Fact =
   | { readonly fact: 'silence'; readonly peers: readonly string[]; readonly silentMs: number | undefined }
   /** The admission status of these peers has changed. Only admitted peers affect decisions (R21). */
   | { readonly fact: 'admissions'; readonly admissions: ReadonlyMap<string, Admission> }
-  /** This peer has completed a sync with this neighbour. `isNewcomer` is true if that is a peer of the ticket, and had not joined yet. */
+  /**
+   * This peer has completed a sync with this neighbour. `isNewcomer` is true if the neighbour is named in this peer's ticket, and had not
+   * joined the network yet.
+   */
   | { readonly fact: 'synced'; readonly peer: string; readonly isNewcomer?: boolean }
   /** All signed groups of the network. Sent before the start, and whenever they change. */
   | { readonly fact: 'groups'; readonly groups: readonly Group[] }
@@ -94,20 +97,23 @@ export type Fact =
   | { readonly fact: 'policy'; readonly set: PolicyOverrides; readonly unset: readonly PolicyField[] }
   /**
    * A write error, such as a full disk, has left the running host read-only. The cause is fixed, but only a new host process can write
-   * again. The old host answers queries until the new one starts.
+   * again. The old host serves queries until the new one starts.
    */
   | { readonly fact: 'hostSpent'; readonly plan: number }
   /** The operator has changed the service's configuration, or wants a restart. The core never sees the values. */
   | { readonly fact: 'configChanged' }
-  /** The first command of `instar exec` has begun, or the last one has ended. */
+  /** Whether any command of `instar exec` is running. Sent when the first such command begins, and when the last one ends. */
   | { readonly fact: 'exec'; readonly isRunning: boolean }
-  /** The first start of a switch with `isMigrating` has ended (R25). With `stopped`, a stop of the peer can wait no longer. */
+  /**
+   * The first start of a program, during which it may migrate its data, has ended (R25). This event follows a switch result with
+   * `isMigrating`. `stopped` means that the peer is shutting down and cannot wait for the migration any longer.
+   */
   | {
       readonly fact: 'firstStartEnded'
       readonly version: number
       readonly outcome: 'finished' | 'interrupted' | 'stopped'
     }
-  /** The peer has sampled its first query of a class since its start. */
+  /** For the first time since its start, the peer has recorded a query to its class, which a rehearsal can replay. */
   | { readonly fact: 'querySampled' }
   /** The program has failed its regular `ready` check. */
   | { readonly fact: 'programUnready' }
@@ -124,7 +130,7 @@ export type Fact =
    * The running host exited unexpectedly.
    * - `suspect` is the contract revision whose code caused the exit, if known.
    * - `crash` means that the process crashed, as opposed to being killed externally or ending on a full disk.
-   * - `isFirstStart` means that the process may have been migrating its data. A second start could skip the rest of that.
+   * - `isFirstStart` means that the process may have been migrating its data. A second start could skip the rest of that migration.
    * - `by` is the call that was running, if there was one and it is known.
    */
   | {
@@ -137,8 +143,8 @@ export type Fact =
       readonly by?: FailedCall
     }
   /**
-   * A simulation object of the running host failed (§7). The host has already removed it, unless it is a past one and `by` names a call.
-   * This event can arrive more than once.
+   * A simulation object of the running host failed (§7). The host has already removed it, unless it serves an older version and `by` names
+   * a call. This event can arrive more than once.
    *
    * - `revision` identifies the simulation object's contract.
    * - `transient` means that its state could not be built because the disk is full or failing. The code is not at fault, so a retry can
@@ -167,7 +173,10 @@ export type Fact =
       readonly round: number
       /** Successful incoming calls since the trial began. */
       readonly answered: number
-      /** The refusals and times of a trial's incoming calls, and those of the previous version if they were measured. */
+      /**
+       * The rejection counts and latency of the trial's incoming calls. `answersBefore` has the same statistics for the previous version,
+       * if they were measured.
+       */
       readonly answers?: AnswerFigures
       readonly answersBefore?: AnswerFigures | undefined
       /** The routes and methods that worked before the switch, and have had only errors since. */
@@ -176,7 +185,7 @@ export type Fact =
     })
   /** A call or probe has failed while the disk was full, and was not counted. */
   | { readonly fact: 'machineFault' }
-  /** `awaitsTransfers` is set if the switch now waits for requests whose bodies still move. */
+  /** The host switch has reached a new stage. `awaitsTransfers` is set if it now waits for requests whose bodies are still being transferred. */
   | { readonly fact: 'switchStage'; readonly id: number; readonly stage: SwitchStage; readonly awaitsTransfers?: true }
   /** The result of a rehearsal that an operator requested. It runs the transform on a copy of the state. */
   | { readonly fact: 'stateRehearsed'; readonly version: number; readonly outcome: RehearsalOutcome }
@@ -223,7 +232,7 @@ export type LoadOutcome =
   /** `transient`: the code is not at fault, and a retry can help. */
   | (Failure & {
       readonly of: 'fetchBundle' | 'rehearse' | 'updateInstar'
-      /** Whether a fetch has ended because no peer sent anything for a while. */
+      /** Whether the fetch timed out because no peer sent any data. */
       readonly isStalled?: boolean
       readonly transient: boolean
     })
@@ -242,9 +251,9 @@ export type SwitchOutcome =
       readonly stateVersion: number
       readonly steps?: StateMeta['steps']
       readonly building: readonly number[]
-      /** The program may still be migrating its data. `firstStartEnded` follows. */
+      /** The program may still be migrating its data. The event `firstStartEnded` follows when the migration has ended. */
       readonly isMigrating?: true
-      /** That program can write data that its snapshot does not cover. */
+      /** The migrating program can write data that its snapshot does not cover. */
       readonly writesOutside?: true
     }
   /** `restored` means that the previous host serves again. `stateVersion` is the last known version of the stored state. */
@@ -252,11 +261,11 @@ export type SwitchOutcome =
       readonly of: 'switchHost'
       /** The code is not at fault, because the machine lacked disk space or memory. A retry can help. */
       readonly transient?: boolean
-      /** A program was started, and did not get ready. */
+      /** The program was started, but did not become ready. */
       readonly programFailed?: boolean
-      /** An own database of the program could not be saved or restored. */
+      /** One of the program's own databases could not be saved or restored. */
       readonly databaseFailed?: boolean
-      /** That database answers, but has refused a restore, and keeps its rows. */
+      /** The program's database responds, but has rejected the restore, so it still has its current rows. */
       readonly restoreFailed?: boolean
       readonly stage: SwitchStage | undefined
       readonly restored: boolean
@@ -281,7 +290,10 @@ export type ScheduleOutcome =
   | { readonly of: 'evaluateSchedule'; readonly ok: true; readonly decision: ScheduleDecision }
   | { readonly of: 'evaluateSchedule'; readonly ok: false; readonly cause: Reason }
 
-/** The result of a program's checks: `ready` has failed (`unready`), the second check has failed (`behind`), or the peer could not check. */
+/**
+ * The result of a program's checks. `unready` means that the `ready` check failed, and `behind` that the second check (`caughtUp` or
+ * `settled`) failed. `unknown` means that the peer could not run the checks.
+ */
 export type CheckOutcome =
   | { readonly of: 'checkProgram'; readonly ok: true }
   | {
@@ -291,7 +303,7 @@ export type CheckOutcome =
       readonly cause: Reason
     }
 
-/** The result of asking a program's databases. `silent` is the name of one that does not answer. */
+/** The result of checking a program's databases. `silent` is the name of a database that does not respond. */
 export type DatabasesOutcome =
   | { readonly of: 'checkDatabases'; readonly ok: true }
   | { readonly of: 'checkDatabases'; readonly ok: false; readonly silent: string }
@@ -299,5 +311,5 @@ export type DatabasesOutcome =
 /** An event with the time at which it arrived. */
 export type Input = Fact & { readonly now: Now }
 
-/** The fact that the running host exited unexpectedly. */
+/** The event that the running host exited unexpectedly. */
 export type HostExited = Extract<Fact, { fact: 'hostExited' }>

@@ -22,7 +22,7 @@ export type JournalEntry =
   | { readonly type: 'served'; readonly low: number }
   /**
    * A version has changed phase.
-   * - `cause` is the whole text of the last failure, and `reason` is its public part.
+   * - `cause` is the full text of the last failure, and `reason` is its public part.
    * - `attempt` counts the failed attempts of the current transition.
    * - `readyMs` is when the peer became ready to upgrade.
    * - `pastFailure` says how a superseded version had failed, and `skippedFor` marks one that only this peer skips.
@@ -64,9 +64,9 @@ export type JournalEntry =
       readonly crashesBefore?: number
       readonly missedBefore?: true
       readonly before?: CallFigures
-      /** Whether too many calls have failed during the trial, so that it must not be committed as idle. */
+      /** Whether too many calls have failed during the trial. The peer must then not commit the version on the grounds that the service is idle. */
       readonly wasSuspect?: boolean
-      /** The same two fields for the outgoing calls. */
+      /** The fields `before` and `wasSuspect` for the service's outgoing calls. */
       readonly outgoing?: { readonly before?: CallFigures; readonly wasSuspect?: boolean }
       /** Why the trial failed. Used if the peer keeps the failed version instead of rolling back. An empty string clears the failure. */
       readonly failure?: string
@@ -76,20 +76,23 @@ export type JournalEntry =
       readonly unreadable?: string
       /** An operator has approved the version. */
       readonly approved?: true
-      /** The fields of `TrialWatch` about an inconclusive trial. `false` ends an inconclusive result. */
+      /**
+       * The state of an inconclusive trial; `TrialWatch` explains this field and the next three. `false` means that the trial is no longer
+       * inconclusive.
+       */
       readonly doubt?: InconclusiveTrial | false
       readonly answersBefore?: AnswerFigures
       readonly doubtedMs?: number
       readonly wasInTime?: true
-      /** The trial has begun afresh after an outage of a database. */
+      /** The trial was restarted after a database outage. */
       readonly hadOutage?: true
-      /** The fields of `VersionProgress` about the first start. They outlast the trial. */
+      /** The state of the program's first start; see the same fields in `VersionProgress`. They stay valid after the trial has ended. */
       readonly firstStart?: {
         readonly state?: 'running' | 'interrupted' | 'undone'
         readonly interruptions: number
         readonly undoNeedsOperator?: true
       }
-      /** What the calls have shown about a committed version. The peer goes on judging while this is `open`. */
+      /** The result of monitoring the calls to a version after its commit. The peer keeps monitoring while this is `open`. */
       readonly verdict?: 'open' | 'passed' | 'waived'
     }
   /** The object now runs this version, after an upgrade or after a rollback. */
@@ -138,7 +141,7 @@ export type JournalEntry =
       readonly isExcused?: true
     }
 
-/** The failure of a past simulation object that has stayed in service. */
+/** A failure of the simulation object for an old version, after which the peer kept serving that version. */
 export interface SimulationFault {
   /** The bundle that contains the failed code. */
   readonly bundle: string
@@ -149,13 +152,12 @@ export interface SimulationFault {
 
 /**
  * The commands that an operator can give for one version.
- *
  * - `approve`: approves a manual upgrade, or lets a trial succeed.
- * - `consent`: answers the rule `ask`, and a `manual` schedule. The first `approve` at a peer that asks means only this.
+ * - `consent`: satisfies only the policy `ask` and a `manual` schedule. At a peer with `ask`, the first `approve` is recorded as `consent`.
  * - `goNow`: upgrades without waiting for the schedule.
- * - `passPause`: upgrades although the version has failed at other peers. An `approve` during a pause implies this.
- * - `passDoubt`: upgrades although the rehearsal is inconclusive. An `approve` during that inconclusive result implies this.
- * - `hold`: prevents the upgrade even after the deadline, ends its switch, and prevents its commit.
+ * - `passPause`: upgrades although the version has failed at other peers. An `approve` implies this while such failures pause the roll-out.
+ * - `passDoubt`: upgrades although the rehearsal is inconclusive. An `approve` implies this while the rehearsal is inconclusive.
+ * - `hold`: prevents the upgrade even after the deadline, cancels its switch, and prevents its commit.
  * - `resume`: ends a hold, clears a failure, and restarts a trial's health checks.
  * - `rollBack`: ends a trial with a rollback. It implies `hold`, which gets its own journal entry.
  */

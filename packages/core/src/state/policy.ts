@@ -36,7 +36,7 @@ export function holdAll(turn: Turn, isHeld: boolean): void {
   else changePolicy(turn, {}, ['hold'])
 }
 
-/** Returns the rules by which this peer judges the trial of a version. */
+/** Returns the health policy for the trial of a version, with its timeout multiplied by this peer's `limitFactor`. */
 export function trialPolicy({ lineage, log, config }: Readonly<PeerState>, version: number): HealthPolicy {
   const policy = healthPolicyOf(lineage === undefined ? undefined : upgradeAt(log, lineage, version))
   return { ...policy, timeoutMs: policy.timeoutMs * config.timing.limitFactor }

@@ -5,35 +5,35 @@ import type { CheckOutcome } from './input.js'
 export interface LastCheck {
   readonly result: 'passed' | Extract<CheckOutcome, { ok: false }>['result']
   readonly cause: Reason | undefined
-  /** Since when all checks have had this result. */
+  /** The monotonic time since which every check has returned this result. */
   readonly sinceMonoMs: number
   readonly monoMs: number
 }
 
-/** What the peer knows of the running program's `settled` check. None of it needs to survive a restart. */
+/** The state of the running program's `settled` check, which delays an upgrade while the program is busy. This state is not persisted. */
 export interface SettledState {
-  /** The id of the check that runs now. */
+  /** The effect id of the check that is running now. */
   effect?: number | undefined
   last?: LastCheck | undefined
-  /** Since when no check has passed. */
+  /** The monotonic time since which no check has passed. */
   busySinceMonoMs?: number | undefined
 }
 
-/** The pause between checks while a result is new, and afterwards. */
+/** The interval between checks: `short` just after the result has changed, and `long` afterwards. */
 const checkPauseMs = { short: 500, long: 5000 }
 
-/** Returns the result that follows `last`. */
+/** Returns the record of the latest check after a new outcome. If the result is unchanged, the record keeps its `sinceMonoMs`. */
 export function toLastCheck(last: LastCheck | undefined, outcome: CheckOutcome, monoMs: number): LastCheck {
   const { result, cause } = outcome.ok ? ({ result: 'passed', cause: undefined } as const) : outcome
   return { result, cause, sinceMonoMs: last?.result === result ? last.sinceMonoMs : monoMs, monoMs }
 }
 
-/** Whether all checks have had this result for at least this long. */
+/** Whether the checks have continuously returned this result for at least `durationMs`. */
 export function hasLasted(last: LastCheck | undefined, result: LastCheck['result'], durationMs: number): boolean {
   return last?.result === result && last.monoMs - last.sinceMonoMs >= durationMs
 }
 
-/** Returns when the next check is due. Checks are frequent during the first `newMs` of a result. */
+/** Returns when the next check is due. Checks run more often for `newMs` after the result has changed. */
 export function nextCheckMonoMs({ monoMs, sinceMonoMs }: LastCheck, newMs: number): number {
   return monoMs + (monoMs - sinceMonoMs <= newMs ? checkPauseMs.short : checkPauseMs.long)
 }

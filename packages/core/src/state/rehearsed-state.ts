@@ -4,7 +4,7 @@ import type { InconclusiveRehearsal } from '../health/inconclusive.js'
 import { caughtBy, type Replay } from '../health/replay.js'
 import { wholeWords, type Reason } from '../reason.js'
 
-/** The findings of a rehearsal on an empty state about the newest code. */
+/** The optional features of the new code, as detected by a rehearsal on an empty state. */
 export interface CodeFacts {
   readonly hasReadEntry?: true
 }
@@ -16,7 +16,10 @@ export interface RehearsedState {
   readonly atMs: number
   /** The estimated time in milliseconds for which calls must wait during the upgrade. */
   readonly pauseMs: number
-  /** The part of `pauseMs` in which the peer waits for a service without a check. Docker would give errors to callers in that time. */
+  /**
+   * The part of `pauseMs` in which the peer waits for the port of a service that has no readiness check. Under plain Docker, callers would
+   * get errors during that time.
+   */
   readonly portWaitMs?: number
   /** The duration of the transform in milliseconds. An entry-by-entry transform does part of its work before calls are paused. */
   readonly transformMs: number
@@ -32,22 +35,28 @@ export interface RehearsedState {
   readonly diskBytes: number
   /** Why the rehearsal only copied the files, and tested neither the program nor its migration. `pauseMs` then omits their time. */
   readonly skipped?: string
-  /** Set if the new program did not come up; `skipped` has the evidence. The core decides whether the upgrade may go on. */
+  /** Set if the new program did not start in the rehearsal; `skipped` then has the details. The core decides whether the upgrade may continue. */
   readonly doubt?: InconclusiveRehearsal
   readonly roundTrip?: RoundTrip
-  /** Absent if the core has not asked for a replay, or if the rehearsal was skipped. */
+  /** The result of replaying recent reads. Absent if the core did not request a replay, or if the rehearsal was skipped. */
   readonly replay?: Replay
-  /** Absent if the core has not asked for a count, or if a class keeps its state. A skipped rehearsal can still find a database that an image leaves behind. */
+  /**
+   * The amount of data before and after the migration. Absent if the core did not request a count, or if a class keeps its state unchanged.
+   * Even a skipped rehearsal can report a database that the new image would no longer use.
+   */
   readonly count?: DataCount
   /** Set if the new release will start beside the running one. `pauseMs` is then 0. */
   readonly overlaps?: true
-  /** Why it will not, although the authors allow that. */
+  /** Why the new release will not start beside the running one, although the authors allow an overlap. */
   readonly whyNoOverlap?: string
   /** Set if the rehearsal only replayed samples of entries or queries, or covered several versions. It then has no times and sizes. */
   readonly isSample?: true
 }
 
-/** Returns the evidence if the count or the replay has caught a release, and no person has accepted that. A loss gives its code. */
+/**
+ * Returns the evidence if a rehearsal has found lost data or much worse responses, and no person has accepted that result. If it has found
+ * both, the reason has the code of the data loss.
+ */
 export function whyCaught(rehearsed: Pick<RehearsedState, 'count' | 'replay'> | undefined): Reason | undefined {
   const [loss, difference] = [describeLosses(listOpenLosses(rehearsed?.count)), caughtBy(rehearsed?.replay)]
   if (loss === undefined || difference === undefined) return loss ?? difference
@@ -55,7 +64,7 @@ export function whyCaught(rehearsed: Pick<RehearsedState, 'count' | 'replay'> | 
   return { ...loss, words: `${loss.words}; ${difference.words}`, withOutput }
 }
 
-/** The figures of a rehearsal that only replays samples of entries or queries. */
+/** The zero times and sizes for a rehearsal that only replays samples of entries or queries, and so measures nothing. */
 export const unmeasured = {
   isSample: true,
   pauseMs: 0,
@@ -72,7 +81,7 @@ export const unmeasured = {
  * on a copy of the files.
  */
 export interface RoundTrip {
-  /** The number of calls whose answers were compared. */
+  /** The number of calls whose results were compared. */
   readonly calls: number
   /** The queries that returned no data to compare. */
   readonly unchecked: readonly string[]
@@ -85,6 +94,6 @@ export interface RoundTripPlans {
   readonly before: HostPlan
   readonly upgraded: HostPlan
   readonly back: HostPlan
-  /** The upgrade's health probe. The rollback test treats it as one more query whose answers must match. `args` is a JSON array. */
+  /** The upgrade's health probe. The rollback test treats it as one more query whose results must match. `args` is a JSON array. */
   readonly probe?: { readonly method: string; readonly args: string }
 }

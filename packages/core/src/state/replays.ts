@@ -8,7 +8,7 @@ import type { RehearsedState } from './rehearsed-state.js'
 import type { PeerState, VersionProgress } from './state.js'
 import type { Turn } from './turn.js'
 
-/** Returns why the rehearsal of a version must replay nothing, or undefined if it may. */
+/** Returns why the rehearsal of a version must not replay recent reads, or undefined if it may replay them. */
 export function whyNoReplay(state: Readonly<PeerState>, version: number): string | undefined {
   const { log, lineage } = state
   const upgrade = lineage && upgradeAt(log, lineage, version)
@@ -18,16 +18,15 @@ export function whyNoReplay(state: Readonly<PeerState>, version: number): string
   return trialPolicy(state, version).replay ? undefined : noReplayReasons.waived
 }
 
-/** Marks a rehearsal that only replays samples. */
+/** The settings for a rehearsal that only replays samples of stored entries or recent queries. */
 export interface SampleOrder {
   readonly isSample: true
   readonly skipsEntries?: true
 }
 
 /**
- * Returns the order to replay the samples of a class, or undefined if there is nothing to replay.
- *
- * @param readsEntries whether the new code has a `readEntry` that gets the entries as they are
+ * Returns the settings for replaying a class's sampled entries and queries, or undefined if there is nothing to replay.
+ * @param readsEntries whether the new code has a `readEntry` function that receives the stored entries unconverted
  */
 export function toSampleOrder(
   state: Readonly<PeerState>,
@@ -38,13 +37,16 @@ export function toSampleOrder(
   return readsEntries ? { isSample: true } : state.hasSampledQuery && { isSample: true, skipsEntries: true }
 }
 
-/** Keeps the result of a rehearsal. The journal has it too, because a restart loses the sample that has caught a release. */
+/**
+ * Stores the result of a rehearsal, also in the journal. The sampled requests are lost in a restart, so a new rehearsal might miss a
+ * problem that this one has found.
+ */
 export function keepRehearsed(turn: Turn, { version, rehearsal }: VersionProgress, rehearsed: RehearsedState): void {
   rehearsal.passed = rehearsed
   turn.entries.push({ type: 'rehearsed', version, chainId: chainIdPrefix(turn.state.log, version) ?? '', ...rehearsed })
 }
 
-/** Lets a version go on, if its replay has caught it. */
+/** Marks the differences that the replay of a version has found as accepted, so that they no longer stop the upgrade. */
 export function acceptReplay(turn: Turn, progress: VersionProgress): void {
   const { passed } = progress.rehearsal
   if (passed?.replay !== undefined && caughtBy(passed.replay) !== undefined)
@@ -67,7 +69,10 @@ export function findLastRelease({
   return version > joinedAt ? version : undefined
 }
 
-/** Returns the replay of that version. Undefined for a class without one. */
+/**
+ * Returns the replay result of a version, by default of the one that was rehearsed or installed last. Returns undefined for a class that
+ * had no replay.
+ */
 export function lastReplayOf(
   state: Readonly<PeerState>,
   version = findLastRelease(state)
@@ -83,7 +88,7 @@ export function lastReplayOf(
   return { version, reads: 0, differences: [], skipped: whyNoReplay(state, version) ?? 'the rehearsal was skipped' }
 }
 
-/** Describes in one clause how the responses differed in that replay, if they did. */
+/** Describes in one clause how the responses of the two releases differed in the last replay. Returns undefined if they did not differ. */
 export function lastDifferencesOf(state: Readonly<PeerState>): { version: number; reason: Reason } | undefined {
   const { version = 0, differences = [], isOfEntries } = lastReplayOf(state) ?? {}
   const reason = isOfEntries ? undefined : describeDifferences(differences)

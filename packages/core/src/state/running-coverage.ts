@@ -4,7 +4,7 @@ import { findLastCount } from './counts.js'
 import { lastReplayOf, whyNoReplay } from './replays.js'
 import type { PeerState } from './state.js'
 
-/** Returns what the peer has tested before its switch to the running version. Undefined if that version brought it no new code. */
+/** Returns which tests the peer ran before it switched to the running version. Returns undefined if that version did not change the peer's code. */
 export function findRunningCoverage(state: Readonly<PeerState>): Coverage | undefined {
   const { log, lineage, running, joinedAt, versions } = state
   if (lineage === undefined || running <= joinedAt || running > log.length) return undefined

@@ -48,9 +48,9 @@ export interface SelfFacts extends CommonFacts {
   readonly stateBytes?: number
   /** The wall clock time at which this peer became ready to upgrade, plus the length of any pauses of the whole roll-out, such as halts. */
   readonly readyMs: number
-  /** The wall clock time since which only the schedule has kept this peer waiting. Absent while anything else does. */
+  /** The wall clock time since which the schedule has been the only reason for this peer to wait. Absent while anything else blocks the upgrade. */
   readonly freeSinceMs?: number
-  /** Set while the release is so new that no other peer can have passed this peer over. */
+  /** Set while the release is so new that no other peer can have timed out waiting for this peer. */
   readonly isPunctual?: true
 }
 
@@ -63,7 +63,7 @@ export interface PeerFacts extends CommonFacts {
   readonly reachable: boolean
   /** Whether the other peer has kept this peer waiting for longer than a normal upgrade takes. */
   readonly overstays: boolean
-  /** Set if the peer cannot upgrade for a reason of its own, such as a hold, a full disk or a failed rehearsal. */
+  /** Set if the peer cannot upgrade for a local reason, such as a hold, a full disk or a failed rehearsal. */
   readonly isBlocked?: true
   /** Set if the peer's trial is inconclusive, and no peer of its class has passed with real calls. */
   readonly isInconclusive?: true
@@ -87,17 +87,17 @@ export const placeSteps = [0.01, 0.02, 0.05, 0.1, 0.2, 0.25, 0.3, 0.4, 0.5, 0.6,
 /** The maximum number of peer ids listed in one {@link PeerCount} row. */
 export const namedMax = 3
 
-/** One of {@link waitKinds}. */
+/** The category of a wait; one of {@link waitKinds}. */
 export type WaitKind = (typeof waitKinds)[number]
 
-/** Why the order of the roll-out makes a peer wait. `waitsFor` has the peers that have failed, or that can act now. */
+/** Why a peer must wait for its wave of the roll-out. `waitsFor` lists the peers that have failed, or that can act now. */
 export interface WaveWait {
   readonly kind: 'peers' | 'failures'
   readonly reason: string
   readonly waitsFor: readonly string[]
 }
 
-/** The answer of a schedule, as plain JSON. */
+/** The result of evaluating a schedule, as plain JSON. */
 export type ScheduleDecision =
   | { readonly decision: 'upgrade'; readonly reason: string }
   | {
@@ -107,7 +107,7 @@ export type ScheduleDecision =
       readonly reason: string
       /** The ids of the peers that must act first. Operators see this list. The wait for each listed peer eventually times out. */
       readonly waitsFor?: readonly string[]
-      /** Further peers to show to operators. Unlike `waitsFor`, this list starts no timeout, and stays whole when `and` joins two waits. */
+      /** Further peers to show to operators. Unlike `waitsFor`, this list starts no timeout, and is not shortened when `and` joins two waits. */
       readonly blockedBy?: readonly string[]
       /** The wall clock time at which the wait ends. Present only if the wait depends on time alone. */
       readonly untilMs?: number

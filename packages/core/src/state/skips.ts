@@ -1,7 +1,8 @@
-// A peer skips a release that is bad for it, if a later release can do without it (R4).
+// A peer skips a release that fails or cannot run there, if a later release can be installed without it (R4).
 //
-// A skipped version has the phase `superseded` and the mark `skippedFor`. Unlike a version that the authors have superseded, it stays on
-// the upgrade path, so its callers get answers. The peer decides anew in each step, until the switch to the later version begins.
+// A skipped version has the phase `superseded` and the field `skippedFor`. Unlike a version that the authors have superseded, it stays on
+// the upgrade path, so the peer still serves its callers. The peer recomputes the skips in each step, until the switch to the later version
+// begins.
 
 import { canBeSkipped, canFollowSkip } from '../descriptor/descriptor.js'
 import { whyCaught } from './rehearsed-state.js'
@@ -14,9 +15,8 @@ import { stepPlanOf } from './step-record.js'
 import { isOfOtherChannel, supersederHere } from './upgrade-path.js'
 
 /**
- * Returns the versions ahead that this peer skips, each with the version that it installs instead.
- *
- * @param approved a version to count as approved, to see the effect of that approval
+ * Returns the future versions that this peer skips, each mapped to the later version that it installs instead.
+ * @param approved a version to treat as approved, to preview the effect of that approval
  */
 export function planSkips(state: Readonly<PeerState>, approved = 0): ReadonlyMap<number, number> {
   const { log, lineage, running, versions } = state
@@ -37,7 +37,7 @@ export function planSkips(state: Readonly<PeerState>, approved = 0): ReadonlyMap
       stepPlanOf(state, version, each => skips.has(each) || passed.includes(each))?.obstacle !== undefined
     const isAsked = awaitsOperator(state, progress, isUnfit)
     if (isAsked && isUnfit && version >= lastApproved) break
-    // A version without code for this class stands for the code before it.
+    // A version without new code for this class keeps the code of the version before it. So if that version is skipped, this one is skipped too.
     if (isUnfit || (isAsked && version < lastApproved) || (upgrade === undefined && passed.length > 0)) {
       if (upgrade === undefined || canBeSkipped(upgrade)) {
         passed.push(version)
@@ -51,23 +51,29 @@ export function planSkips(state: Readonly<PeerState>, approved = 0): ReadonlyMap
   return skips
 }
 
-/** Whether the skips must stay as they are. A switch relies on them, and the release of Instar before an update may not know skips. */
+/**
+ * Whether the set of skipped versions must not change now. A running switch depends on that set. During the trial of an update, the peer
+ * may also return to a release of Instar that does not support skips.
+ */
 export function areSkipsFixed({ versions, running, update }: Readonly<PeerState>): boolean {
   const isUpgrading = [...versions.values()].some(each => each.version > running && isSwitching(each.phase))
   return isUpgrading || update.launch.trial !== undefined
 }
 
-/** Returns the reason of a version that this peer skips for `later`. */
+/** Returns the reason to show for a version that this peer skips in order to install version `later`. */
 export function skipReason(later: number): Reason {
   return { code: 'skipped', words: `this peer skips it for version ${later}` }
 }
 
-/** Whether the upgrade to this version skips an earlier one here. */
+/** Whether this peer skips an earlier version when it upgrades to this one. */
 export function followsSkip({ versions }: Readonly<PeerState>, version: number): boolean {
   return [...versions.values()].some(each => each.skippedFor === version)
 }
 
-/** Whether only the operator may decide to skip a version. A version that cannot run here needs no answer, unless it is held. */
+/**
+ * Whether only the operator may decide to skip a version. The peer skips a version that cannot run here without asking, unless the operator
+ * has put it on hold.
+ */
 function awaitsOperator(
   state: Readonly<PeerState>,
   { version, rehearsal }: VersionProgress,

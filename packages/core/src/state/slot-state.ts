@@ -2,32 +2,38 @@ import type { AnnouncedSlot } from '../announcement/announcement.js'
 import type { Group } from '../roster/slots.js'
 import type { LastCheck } from './program-check.js'
 
-/** This peer's part in the limits of its groups (§3). None of it needs to survive a restart. */
+/** This peer's state in the slot protocol, which limits how many members of a group are down at once (§3). This state is not persisted. */
 export interface SlotState {
   /** All signed groups of the network. */
   signed: readonly Group[]
-  /** The peers that have announced a part in some group while they were admitted. */
+  /** The peers that have announced a slot state, and so a group membership, while they were admitted. */
   readonly onceAdmitted: Set<string>
-  /** What this peer announces. Undefined if it is in no group. */
+  /** The slot state that this peer announces. Undefined if the peer is in no group. */
   own: AnnouncedSlot | undefined
-  /** When this peer made its current request. */
+  /** When this peer made its current slot request. */
   askedMonoMs: number
-  /** Whether a rule has asked for a slot in the current step. */
+  /** Whether a lifecycle rule has requested a slot in the current step. */
   isWanted: boolean
-  /** What a rule has last asked a slot for: the upgrade to a version, or a restart for a revert or a new configuration. */
+  /** The purpose of the last slot request: the version to upgrade to, or `restart` for a revert or a new configuration. */
   purpose: number | 'restart' | undefined
-  /** The first step since which no rule has asked for a slot. Infinity while rules ask. */
+  /** The monotonic time since which no lifecycle rule has requested a slot. Infinity while a rule requests one. */
   unwantedMonoMs: number
   check: MemberCheck
-  /** Since when all other members have run this version without going down; see `beforeLast` of a schedule. */
+  /**
+   * The time since which all other members have run this version without going down. The schedule option `beforeLast` makes the last member
+   * wait for such a period.
+   */
   soak: { readonly version: number; readonly sinceMonoMs: number } | undefined
 }
 
 /** The results of a program's `ready` and `caughtUp` checks since its start. */
 interface MemberCheck {
-  /** The check that runs now, with the requests of other members that this peer knew before it began. */
+  /** The check that is running now, and the slot requests of other members that this peer had received before the check began. */
   running?: { readonly effect: number; readonly requests: readonly string[] }
-  /** How often a new kind of failure has begun since the member was last up, and when the first and the latest began. */
+  /**
+   * Detects flapping checks. Counts how often the result has changed to a failure, or to a different failure, since the member was last up.
+   * Also has the times of the first and the latest change.
+   */
   relapses?: { readonly count: number; readonly firstMonoMs: number; readonly lastMonoMs: number } | undefined
   last?: LastCheck & { readonly requests: readonly string[] }
 }

@@ -29,7 +29,7 @@ export interface PeerState {
   lastEffect: number
   update: UpdateState
 
-  // Knowledge about the network
+  // The state of the network, as far as this peer has received it
   /**
    * The version history that this peer follows. It always contains the running version, even if the network has since rejected that version
    * (§6).
@@ -61,7 +61,7 @@ export interface PeerState {
   synced: boolean
   /** The peers that are connected now. Absent until the first report. */
   neighbours?: readonly string[]
-  /** The wall clock time from which this peer's own membership has lapsed. Absent until the first report. */
+  /** The wall clock time at which this peer's own membership expires. Absent until the first report. */
   lapsesAtMs?: number
   /** The neighbours with which this peer has completed a sync since its start; see `hasSyncedWithMember`. */
   readonly asked: Set<string>
@@ -69,9 +69,9 @@ export interface PeerState {
   // This peer's own state
   /** An operator has reset this peer, and it has not joined the network again. It waits for its neighbours, like a new peer. */
   isReset: boolean
-  /** The version that the peer ran before that reset. A hold on all versions lets it join at no later one. */
+  /** The version that the peer ran before it was reset. If the operator holds all versions, the peer must not rejoin at a later version than this. */
   ranBeforeReset?: number | undefined
-  /** Undefined until the peer has joined, and at a member without a service. */
+  /** The identity of this peer's class. Undefined until the peer has joined, and for a member without a service. */
   lineage: Lineage | undefined
   /** Whether the peer has joined as a member without a service. It then has no `versions`, and `running` stays 0. */
   isWithoutService: boolean
@@ -85,7 +85,7 @@ export interface PeerState {
   lowest: number
   /** The policy settings that the operator has changed at run time; see `effectivePolicy`. */
   policy: PolicyOverrides
-  /** The versions and updates that the operator holds one by one; see `localStopOf`. */
+  /** The operator's holds on individual versions and updates; see `localStopOf`. */
   readonly holds: Map<number, Hold>
 
   /**
@@ -103,15 +103,21 @@ export interface PeerState {
   oldStates: readonly OldState[] | undefined
   /** An upgrade through several versions in one switch (§14). Set from before its rehearsal until the end of its trial. */
   walk: Walk | undefined
-  /** Set if the peer has queries of its class to replay. A restart loses them. */
+  /** Set if the peer has recorded queries to its class, which a rehearsal can replay. The recorded queries are lost in a restart. */
   hasSampledQuery?: true
   /** The versions that this peer upgrades to one at a time, because a combined upgrade through them failed. */
   oneByOne: { readonly first: number; readonly last: number } | undefined
-  /** The inconclusive result that the isolation alone causes at this peer: the program failed a rehearsal in this way, and then started for real. */
+  /**
+   * The kind of inconclusive rehearsal that is known to be a false alarm at this peer, caused only by the rehearsal's isolation. The
+   * program once failed a rehearsal in this way, but then started in the real upgrade.
+   */
   isolationCauses: InconclusiveRehearsal | undefined
-  /** The last version that was committed with too few calls for a verdict (§15); see `afterCommitOf`. */
+  /**
+   * The last version that was committed with too few calls to evaluate its health, so that the peer keeps monitoring it (§15); see
+   * `afterCommitOf`.
+   */
   afterCommit: AfterCommit | undefined
-  /** The newest committed version that has passed here with real calls. */
+  /** The newest committed version that has passed its health checks at this peer with real calls. */
   tested: number | undefined
 
   host: HostState
@@ -128,7 +134,7 @@ export interface PeerState {
   readonly downtime: { ms: number; sinceMonoMs: number; lookMonoMs: number }
   /** Whether the peer has started, but its roster still lacks stored announcements. */
   isLoadingRoster: boolean
-  /** When the lifecycle rules began to run. */
+  /** The monotonic time at which the lifecycle rules began to run. */
   startedMonoMs: number
   /** The lifecycle rules need not run again before this monotonic time, unless their inputs change. */
   idleUntilMonoMs: number
@@ -139,11 +145,14 @@ export interface PeerState {
   clean: { effect: number | undefined; isAsked: boolean; dueMonoMs: number }
 
   announced: AnnouncementContent | undefined
-  /** The same content with the output that its reasons quote. It is for the operator and for `shareOutput`, and is never announced. */
+  /**
+   * The same content as `announced`, but its reasons include the quoted output of the service. It is for the operator and for
+   * `shareOutput`, and is never announced.
+   */
   announcedWithOutput: AnnouncementContent | undefined
 }
 
-/** A committed version whose calls the peer still judges. The `failure` of its watch is a bad verdict. */
+/** A committed version whose calls the peer still monitors. `watch.failure` is set if the version has turned out to be unhealthy. */
 export interface AfterCommit {
   readonly version: number
   readonly watch: TrialWatch
@@ -174,7 +183,7 @@ interface ResumedHere {
   /** Failures that other peers reported before this monotonic time no longer count against the version (§1). */
   readonly monoMs: number
   readonly wallMs: number
-  /** Whether the version had failed here before a signed order. Further failures at this peer then pause no other peer. */
+  /** Whether the version had failed here before a signed order. If so, further failures at this peer do not pause the roll-out at other peers. */
   readonly isExcused: boolean
 }
 
@@ -195,7 +204,7 @@ export interface Walk {
 /** The progress of one version at this peer. */
 export interface VersionProgress {
   readonly version: number
-  /** Marks the installation of an update of Instar; see terms.ts. */
+  /** Set if this record tracks the installation of an update of Instar; see roll-out-settings.ts. */
   readonly isUpdate?: true
   phase: Phase
   /** Wall clock time of the last change of phase, to show to people. */
@@ -204,13 +213,13 @@ export interface VersionProgress {
   readyMs: number | undefined
   /** How long the whole roll-out has been paused since `readyMs`, for example by a halt; see `countStandstill`. */
   standstill: { readonly endedMs: number; readonly sinceMonoMs: number | undefined } | undefined
-  /** The wall clock time since which only the strategy has kept this peer from upgrading. */
+  /** The wall clock time since which the roll-out strategy has been the only reason for this peer to wait. */
   freeSinceMs: number | undefined
-  /** Whether the build of this version's twin takes too long for other peers to wait for. */
+  /** Whether building the state of this version's twin takes so long that other peers should not wait for it. */
   isBuildSlow: boolean
   /** For a superseded version: how it had failed here. The peer keeps announcing this, for peers that do not know the repair yet. */
   pastFailure: PastFailure | undefined
-  /** Set if only this peer treats the version as superseded: the version that it installs instead; see `planSkips`. */
+  /** Set if this peer skips the version by its own decision. The value is the later version that it installs instead; see `planSkips`. */
   skippedFor?: number | undefined
   /** Why the version is still in its current phase, worded so that it can be embedded in a sentence (R18). */
   reason: Words | undefined
@@ -223,22 +232,22 @@ export interface VersionProgress {
   retryMonoMs: number
   /** The id of the effect whose result this phase waits for. */
   effect: number | undefined
-  /** See `isWaived`. */
+  /** The approvals that the operator has given for this version; see `isWaived`. */
   readonly approval: Approval
   /** The value of `rosterRevision` when the current evaluation of the schedule began. */
   evaluating: number
-  /** The `counts` input of that evaluation. */
+  /** The `counts` input of the current evaluation of the schedule. */
   evaluatingCounts: readonly PeerCount[]
   schedule: ScheduleAnswer | undefined
   /** How long the schedule has made this peer wait for each other peer. Empty after a restart. */
   waited: Waited
   /** Whether the version has passed its rehearsal, a dry run in a scratch process. */
   isRehearsed: boolean
-  /** Set if that rehearsal has found a `readEntry` function in the new code. */
+  /** Set if the rehearsal has found a `readEntry` function in the new code. */
   hasReadEntry?: true | undefined
-  /** Set while the data may be half migrated; see first-start.ts. */
+  /** The state of the program's first start with this version. Set while the data may be only partly migrated; see first-start.ts. */
   firstStart?: 'running' | 'interrupted' | 'undone' | undefined
-  /** Whether only the operator may undo that first start. */
+  /** Whether only the operator may undo the program's first start with this version. */
   undoNeedsOperator?: true | undefined
   /** How many first starts of this version were interrupted. */
   interruptions: number
@@ -246,7 +255,7 @@ export interface VersionProgress {
   isSuspected: boolean
   /** Set if the code was not in the host for a whole probation. The peer introduces the version again once it can load the code. */
   missedProbation: true | undefined
-  /** What the peer has observed of this version's simulation object, from the time of its loading until the upgrade. */
+  /** The health statistics of this version's simulation object, from the time of its loading until the upgrade. */
   probation: HealthSignals
   /** Set while the host must run without the version's simulation object. `briefly` lasts until the host has dropped its stale state. */
   leftOut: 'briefly' | 'untilUpgrade' | undefined
@@ -261,15 +270,21 @@ export interface VersionProgress {
   /** The monotonic time since which the version has been monitored: the start of its probation, or of its trial's `stableMs` period. */
   watchedMonoMs: number
   rehearsal: StateRehearsal
-  /** The evidence on which the trial is judged (§15). Set only during the trial. */
+  /** The health statistics that decide whether the trial passes (§15). Set only during the trial. */
   trial: TrialWatch | undefined
-  /** The trial of a program that is rolled back because it does not start. It goes on if the old program does not start either. */
+  /**
+   * The saved trial of a program that is being rolled back because it does not start. The trial continues if the old program does not start
+   * either.
+   */
   unstartedTrial?: TrialWatch | undefined
   /** The state of the health probe, a query that the peer calls regularly to check the version. */
   probe: ProbeState
 }
 
-/** This peer's progress with updates of Instar. It is separate from `versions`, which passes an update like a version of another class. */
+/**
+ * This peer's progress in installing updates of Instar. It is separate from `PeerState.versions`, which treats an update as a version that
+ * does not affect this peer's class.
+ */
 interface UpdateState {
   launch: Launch
   readonly versions: Map<number, UpdateProgress>
@@ -279,7 +294,7 @@ interface UpdateState {
   calls: Pick<UpdateBaseline, 'calls' | 'outgoing' | 'answers'>
   /** Whether the service's check has passed through each listener of this process. */
   areListenersChecked?: true
-  /** Whether this process has synced with another member, and has fetched a bundle from it. */
+  /** Whether this process has shown that its networking works, by syncing with another member and fetching a bundle from it. */
   hasProof: boolean
 }
 
@@ -298,9 +313,9 @@ interface ScheduleAnswer {
   readonly failuresCount: number
   readonly rosterRevision: number
   readonly waitsFor: readonly string[]
-  /** Further peers that `instar why` names; see `ScheduleDecision`. */
+  /** Further peers that `instar why` lists as blockers; see `ScheduleDecision`. */
   readonly blockedBy?: readonly string[]
-  /** The input of the schedule, from which it has taken its samples of peers. */
+  /** The `counts` input of this evaluation, from which the schedule took the sample of peers that it names. */
   readonly counts?: readonly PeerCount[]
   /** Why the peer waits. Ignored if the schedule allows the upgrade. */
   readonly cause: WaitCause
@@ -317,27 +332,27 @@ export interface Waited {
 /** The rehearsal of a transform on a copy of the real state (R13). */
 export interface StateRehearsal {
   effect: number | undefined
-  /** How many times in a row the rehearsal could not run or was inconclusive. `cause` is why it last could not run. */
+  /** How many times in a row the rehearsal could not run or was inconclusive. `cause` explains the last attempt that could not run. */
   attempt: number
   retryMonoMs: number
   cause: Reason | undefined
   passed: RehearsedState | undefined
-  /** The evidence, while the rehearsal is inconclusive. After a restart, the peer rehearses again. */
+  /** Why the rehearsal is inconclusive, if it is. This is not persisted, so the peer rehearses again after a restart. */
   doubt: Reason | undefined
 }
 
 interface ProbeState {
   effect: number | undefined
   nextMonoMs: number
-  /** How the running version has answered the probe. Undefined until the first of these probes has ended. */
+  /** Whether the running version responded to the probe before the upgrade. Undefined until the first such probe has ended. */
   before: 'answered' | 'missed' | 'unknown' | undefined
 }
 
-/** A peer's wait for its wave of an introduction. */
+/** A peer's wait until its wave may introduce a version, that is, load the version's simulation object. */
 export interface LoadingWait {
   readonly sinceMs: number
   readonly waited: Waited
-  /** When the peer has computed `wait`. */
+  /** The monotonic time at which the peer last computed `wait`. */
   decidedMonoMs: number
   wait: WaveWait | undefined
 }
@@ -346,7 +361,7 @@ export interface LoadingWait {
 export interface Quiet {
   /** When the version became idle, on the `servingMs` clock. Idle time survives restarts, so this can be before the peer's last start. */
   fromMs: number
-  /** The wall clock time of the last call, for people. Undefined if no call is known. */
+  /** The wall clock time of the last call, for display. Undefined if no call is known. */
   usedAtMs: number | undefined
   /** When the peer last wrote this version's idle time to the journal. */
   writtenMs: number
@@ -432,31 +447,41 @@ export function hasJoined({ lineage, isWithoutService }: Readonly<PeerState>): b
   return lineage !== undefined || isWithoutService
 }
 
-// An operator's yes to a version. It passes only what the operator could know of at that time, so the peer records when each yes was given.
+// An operator's approvals of a version. An approval waives only the checks that the operator could know about when giving it. So the peer
+// records each kind of approval separately.
 
-/** The journal has these words as commands of the operator; see `OperatorCommand`. */
+/** The operator commands that count as approvals, as the journal stores them; see `OperatorCommand`. */
 export const approvalWords = ['consent', 'approve', 'goNow', 'passPause', 'passDoubt'] as const
 
-/** What the operator has said yes to. `passDoubt` lasts until the version starts over, and `keepTrial` until its next trial. */
+/**
+ * The approvals that the operator has given for a version. `passDoubt` lasts until the version's progress is reset, and `keepTrial` until
+ * its next trial.
+ */
 type Approval = Set<(typeof approvalWords)[number] | 'keepTrial'>
 
-/** For each check, the answers that pass it. */
+/** For each kind of check, the approvals that waive it. */
 const passedBy = {
-  /** The rule `ask`, a manual schedule, a revert to the snapshot, and the skip of an earlier version. */
+  /** The steps that need the operator's consent: the policy `ask`, a manual schedule, a revert to the snapshot, and skipping an earlier version. */
   question: ['consent', 'approve', 'goNow'],
-  /** A long pause, a missing connection, and the wait of a group's last member. These can arise after the answer to `ask`. */
+  /**
+   * The waits for a long pause of calls, for a missing connection, and at a group's last member. `consent` does not waive them, because
+   * they can arise after the operator has consented.
+   */
   risk: ['approve', 'goNow'],
-  /** The waves and the strategy. */
+  /** The wait for this peer's wave, and for the roll-out strategy. */
   turn: ['goNow', 'passPause'],
-  /** A maintenance window, the `settled` check, a lapsed membership, and documents that other peers seem to have. */
+  /**
+   * The waits for a maintenance window, for the `settled` check, for an expired membership, and for newer trust documents that other peers
+   * seem to have.
+   */
   wait: ['goNow'],
-  /** Failures at other peers. */
+  /** The pause of the roll-out after failures at other peers. */
   pause: ['passPause'],
   rehearsal: ['passDoubt'],
   health: ['keepTrial']
 } as const
 
-/** Whether the operator's approval of this very version passes a check. The policy does not count. */
+/** Whether the operator has waived a check by approving this specific version. General approvals in the peer's policy are not considered. */
 export function isWaived(progress: { readonly approval: Approval } | undefined, check: keyof typeof passedBy): boolean {
   return progress !== undefined && passedBy[check].some(word => progress.approval.has(word))
 }
@@ -466,7 +491,7 @@ export function isInFirstStart({ versions, running }: Readonly<PeerState>): bool
   return versions.get(running)?.firstStart === 'running'
 }
 
-/** Whether the lifecycle rules run. They need the journal and the whole stored roster. */
+/** Whether the lifecycle rules may run. They can run only after the journal and the complete stored roster have been loaded. */
 export function isDeciding({ started, isLoadingRoster }: Readonly<PeerState>): boolean {
   return started && !isLoadingRoster
 }

@@ -1,4 +1,4 @@
-// Says which steps the data of this peer has had, and which ones an upgrade runs on it.
+// Determines which migration steps have run on this peer's data, and which ones an upgrade still has to run.
 
 import type { Announcement } from '../announcement/announcement.js'
 import { leastRecord, sortSteps } from '../descriptor/steps.js'
@@ -8,7 +8,10 @@ import type { PeerState } from './state.js'
 import { isSkippedHere } from './upgrade-path.js'
 import { traitsOf } from '../traits.js'
 
-/** Returns the steps that the data has had. Until the first release with steps stores a record, they follow from the versions that ran here. */
+/**
+ * Returns the migration steps that have run on this peer's data. The first release with steps stores this list. Until then, the list is
+ * derived from the versions that this peer has run.
+ */
 export function stepRecordOf({ log, lineage, host, joinedAt, running }: Readonly<PeerState>): readonly string[] {
   if (host.steps !== undefined || lineage === undefined || running > log.length) return host.steps ?? []
   const ran = upgradePathTo(log, lineage, running).filter(each => each >= Math.min(joinedAt, running))
@@ -16,10 +19,10 @@ export function stepRecordOf({ log, lineage, host, joinedAt, running }: Readonly
 }
 
 /**
- * Returns what the upgrade to a version does to the data, after the upgrades before it. Undefined if the version does not lie ahead, or if
- * the data needs no record yet.
- *
- * @param isSkipped other skips to try, instead of the peer's own. No step comes from the files of a skipped version
+ * Returns the migration steps that the upgrade to a version runs, assuming that the upgrades before it have run. Returns undefined if the
+ * data has already reached the version, or needs no record of steps yet.
+ * @param isSkipped selects the versions to treat as skipped, by default those that the peer skips. No step is taken from the files of a
+ *   skipped version
  */
 export function stepPlanOf(
   state: Readonly<PeerState>,
@@ -40,7 +43,10 @@ export function stepPlanOf(
   return plan
 }
 
-/** Returns the field `accepted` of this peer's announcement. */
+/**
+ * Returns the field `accepted` of this peer's announcement. It has one digit for each migration step that the running version accepts but
+ * does not need: 1 if the step has run here, and otherwise 0.
+ */
 export function announcedSteps(state: Readonly<PeerState>): string | undefined {
   const { log, lineage, running } = state
   const accepted = lineage === undefined ? [] : stepsAt(log, lineage, running).accepted
@@ -48,7 +54,10 @@ export function announcedSteps(state: Readonly<PeerState>): string | undefined {
   return accepted.some(each => record.has(each)) ? accepted.map(each => Number(record.has(each))).join('') : undefined
 }
 
-/** Returns the steps that a member's data has had, although its version does not need them. Undefined if it announces none. */
+/**
+ * Returns the migration steps that have run on a member's data, although its version does not need them. Returns undefined if the member
+ * announces none.
+ */
 export function extraStepsOf(
   log: VersionLog,
   member: Pick<Announcement, 'class' | 'running' | 'accepted'>

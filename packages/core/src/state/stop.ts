@@ -54,7 +54,10 @@ export function isLeftBehind({ log, lineage, running }: Readonly<PeerState>, rep
   return lineage !== undefined && repair <= log.length && lacksUpgrade(log, lineage, running, repair)
 }
 
-/** Whether a later version is on this peer's upgrade path, and no stop or failure lies before its upgrade. Only then may it open the service to members. */
+/**
+ * Whether a later version is on this peer's upgrade path, and neither it nor a version before it is stopped or has failed. Only such a
+ * version may allow other members to call the service before it is installed.
+ */
 export function mayInstall(state: Readonly<PeerState>, version: number): boolean {
   const isClear = (each: number): boolean =>
     (stopOf(state, each) ?? serviceLocalStopOf(state, each)) === undefined &&
@@ -63,18 +66,24 @@ export function mayInstall(state: Readonly<PeerState>, version: number): boolean
   return !isOffPath(state, version) && ahead.every(each => isOffPath(state, each) || isClear(each))
 }
 
-/** Returns why the operator forbids this peer to load any code of the version, if so. */
+/** Returns why the operator forbids this peer to load any code of the version, or undefined if loading is allowed. */
 export function keptOutReason(state: Readonly<PeerState>, version: number): string | undefined {
   const stop = version > state.running ? serviceLocalStopOf(state, version) : undefined
   return stop?.keepsCodeOut === true ? stop.reason : undefined
 }
 
-/** Returns the halt of a version of the service. A peer passes a halted update of Instar, which would otherwise block all later versions. */
+/**
+ * Returns the halt of a version of the service. The halt of an update of Instar is ignored here, because it would otherwise block all later
+ * versions of the service.
+ */
 export function serviceHaltOf({ log, halted }: Readonly<PeerState>, version: number): Halt | undefined {
   return updateAt(log, version) === undefined ? halted.get(version) : undefined
 }
 
-/** Like `stopOf`, for the installation of an update of Instar. */
+/**
+ * Returns why this peer must not install an update of Instar: it is superseded, halted or forked. This is the counterpart of `stopOf` for
+ * updates.
+ */
 export function updateStopOf(state: Readonly<PeerState>, version: number): Stop | undefined {
   const by = supersederOf(state.log, version)
   if (by !== undefined) return supersededBy(by)
@@ -118,17 +127,20 @@ export function divergedWords(state: Readonly<PeerState>, at: number): string {
 
 /** A signed revert that asks this peer to return its program to the snapshot from before the running version (§4). */
 interface SnapshotRevert {
-  /** Only an approval of this very version counts. The policy `approve` was not set with the loss of writes in mind. */
+  /**
+   * Whether the operator has approved this specific version. The general policy `approve` does not count, because the operator did not set
+   * it with a loss of writes in mind.
+   */
   readonly isApproved: boolean
   /** Undefined until a host has listed the old states. */
   readonly hasSnapshot: boolean | undefined
-  /** Says what the revert loses, as a clause. */
+  /** Describes which data the revert loses, as a clause. */
   readonly effect: string
-  /** Says what the revert does or waits for, as a clause. */
+  /** Describes what the revert does or waits for, as a clause. */
   readonly reason: string
 }
 
-/** Returns what the version `repair` asks of this peer, if it reverts the running program to its snapshot. */
+/** Returns the details of the revert if version `repair` returns the running program to its snapshot. Otherwise returns undefined. */
 export function snapshotRevertOf(state: Readonly<PeerState>, repair: number): SnapshotRevert | undefined {
   const { log, lineage, running, oldStates, versions } = state
   if (log[repair - 1]?.descriptor.reverts !== 'snapshot' || lineage === undefined) return undefined
@@ -147,25 +159,29 @@ export function snapshotRevertOf(state: Readonly<PeerState>, repair: number): Sn
   return { isApproved, hasSnapshot, effect, reason }
 }
 
-// The ways in which an operator says no (§1). A hold names one version. The policy's `hold` stops all versions, and its `highestVersion`
-// those above a number. `keepOut` and `hold: unload` also keep the code of the stopped versions out. With `ask`, each version is
-// stopped and kept out until the operator approves it.
+// The ways in which an operator can stop versions at this peer (§1). A hold stops one version. The policy setting `hold` stops all
+// versions, and `highestVersion` stops those above a number. `keepOut` and `hold: unload` also forbid loading the code of the stopped
+// versions. With `ask`, each version is stopped and its code is not loaded until the operator approves it.
 //
-// Only the operator ends a local stop. So holds are not part of a version's progress, which rollbacks, restores and signed orders reset.
+// Only the operator can end such a stop. So holds are stored apart from a version's progress, which rollbacks, restores and signed orders
+// reset.
 
-/** The operator's no to one version. */
+/** A hold or a policy setting with which the operator stops a version at this peer. */
 export interface LocalStop {
   /** Whether the operator has stopped this version, all versions above a number, all versions, or all that are not approved. */
   readonly scope: 'version' | 'above' | 'all' | 'unapproved'
   /** Whether the peer loads none of the version's code, even for a rehearsal. */
   readonly keepsCodeOut: boolean
-  /** The command that takes the stop back. */
+  /** The command that ends the stop. */
   readonly command: string
-  /** Names the stop and its command, as a clause. */
+  /** Describes the stop and the command that ends it, as a clause. */
   readonly reason: string
 }
 
-/** Returns the operator's no to a version of the service or to an update of Instar. Of several stops, it returns the narrowest. */
+/**
+ * Returns the hold or policy setting with which the operator stops a version of the service or an update of Instar. If several apply, it
+ * returns the most specific one.
+ */
 export function localStopOf(state: Readonly<PeerState>, version: number, isPassed = false): LocalStop | undefined {
   const isUnapproved = !isPassed && lacksConsent(state, version)
   const { hold, highestVersion = Infinity, keepOut } = effectivePolicy(state)
@@ -191,14 +207,14 @@ export function localStopOf(state: Readonly<PeerState>, version: number, isPasse
   }
 }
 
-/** Whether the rule `ask` stops a version. A version that brings no code for this peer needs no approval. */
+/** Whether the policy `ask` stops a version until the operator approves it. A version that brings no code for this peer needs no approval. */
 export function lacksConsent(state: Readonly<PeerState>, version: number): boolean {
   const { log, lineage, running } = state
   if (!effectivePolicy(state).ask || version > log.length) return false
   const isUpdate = updateAt(log, version) !== undefined
   const progress = (isUpdate ? state.update.versions : state.versions).get(version)
   const { phase = 'known' } = progress ?? {}
-  // A failed version is stopped anyway. The peer asks when a resume has ended that.
+  // A failed version is stopped anyway. The peer asks for approval only after a resume has cleared the failure.
   if (isWaived(progress, 'question') || isFailurePhase(phase)) return false
   if (isUpdate) return progress !== undefined && !occupiesLimit(phase)
   if (lineage === undefined) return !state.isWithoutService
@@ -207,18 +223,24 @@ export function lacksConsent(state: Readonly<PeerState>, version: number): boole
   return isRevert || upgradeAt(log, lineage, version) !== undefined
 }
 
-/** Like `localStopOf`, for the service. It passes the number of a held or unapproved update of Instar, which would otherwise block all later versions. */
+/**
+ * Returns the operator's stop that keeps the service from advancing to a version. Unlike `localStopOf`, it ignores a hold or a missing
+ * approval of an update of Instar, which would otherwise block all later versions.
+ */
 export function serviceLocalStopOf(state: Readonly<PeerState>, version: number): LocalStop | undefined {
   return localStopOf(state, version, updateAt(state.log, version) !== undefined)
 }
 
-/** Whether the operator holds this very version. */
+/** Whether the operator has put this specific version on hold. A hold on all versions does not count. */
 export function isHeld({ holds, log }: Readonly<PeerState>, version: number): boolean {
   const hold = holds.get(version)
   return hold !== undefined && isSameVersion(hold.chainId, chainIdPrefix(log, version))
 }
 
-/** Returns a held version among those that the switch to `version` installs. The policy stops no upgrade that has begun. */
+/**
+ * Returns a version on hold among those that the switch to `version` installs. Only holds on individual versions count, because the policy
+ * does not stop an upgrade that has begun.
+ */
 export function heldOnPathTo(state: Readonly<PeerState>, version: number): number | undefined {
   return [...state.holds.keys()].find(
     each =>
@@ -229,7 +251,7 @@ export function heldOnPathTo(state: Readonly<PeerState>, version: number): numbe
   )
 }
 
-/** After a fork, two versions can share a number (§6). */
+/** Compares two chain ids, because two versions can share a number after a fork (§6). An unknown chain id matches any other. */
 function isSameVersion(a: string | undefined, b: string | undefined): boolean {
   return a === undefined || b === undefined || a === b
 }
@@ -254,7 +276,7 @@ export function holdEntries(holds: ReadonlyMap<number, Hold>, journal: readonly 
   })
 }
 
-/** The two files in which a peer stores its local stops. */
+/** The stored holds and policy settings with which an operator stops versions. They are in the journal and in the configuration file. */
 export interface StoredStops {
   readonly journal: readonly JournalEntry[]
   /** The policy of the configuration file. */
@@ -262,8 +284,9 @@ export interface StoredStops {
 }
 
 /**
- * Returns the entries to append to the journal of `next`, so that all that `present` stops stays stopped after a restore or a reset. In a
- * restore, the other rules of the policy stay as `present` has them, because a backup may hold a consent that was withdrawn.
+ * Returns the entries to append to the journal of `next`, so that every version that is stopped in `present` stays stopped after a restore
+ * or a reset. A restore also keeps the other policy settings of `present`, because the backup may contain a consent that the operator has
+ * since withdrawn.
  */
 export function carriedStops(present: StoredStops, next: StoredStops): JournalEntry[] {
   const [mine, theirs] = [readStops(present), readStops(next)]
@@ -274,7 +297,7 @@ export function carriedStops(present: StoredStops, next: StoredStops): JournalEn
     ...(highestVersion < (theirs.policy.highestVersion ?? Infinity) && { highestVersion }),
     ...(keepOut && !theirs.policy.keepOut && { keepOut }),
     ...(ask && !theirs.policy.ask && { ask }),
-    // An older choice could move the peer to a channel that its operator has left.
+    // Keep the current channel. The older setting could move the peer back to a channel that its operator has left.
     ...(channel !== undefined && channel !== theirs.policy.channel && { channel }),
     ...(mine.overrides.channel === null && { channel: null })
   }

@@ -11,7 +11,7 @@ import { createHealthSignals } from '../health/judge.js'
 import { defined } from '../primitives/defined.js'
 import { wholeWords, toStoredReason, type Reason, type Words } from '../reason.js'
 
-/** The fields of a task with retries, before its first attempt. */
+/** The initial fields of a task that can be retried, before its first attempt. */
 export const unattempted = { effect: undefined, attempt: 0, retryMonoMs: 0 }
 
 /**
@@ -24,9 +24,9 @@ export interface Turn {
   readonly effects: Effect[]
   /** The monotonic time at which the lifecycle rules must next run. */
   wakeMonoMs: number
-  /** Counts the changes that can unblock a rule, but may leave no journal entry: a new phase, or a new goal of the host. */
+  /** Counts the changes that can unblock a lifecycle rule, but may write no journal entry: a new phase, or a new target state of the host. */
   changesCount: number
-  /** Whether the peer upgrades through several versions in one switch, and so must not take them one by one. */
+  /** Whether the peer upgrades through several versions in one switch, and so must not start a separate upgrade for any of them. */
   isWalking: boolean
 }
 
@@ -112,7 +112,10 @@ function newRehearsal(): StateRehearsal {
   return { effect: undefined, attempt: 0, retryMonoMs: 0, cause: undefined, passed: undefined, doubt: undefined }
 }
 
-/** Forgets the result of a rehearsal, and its approval. A catch stays, because the next rehearsal may test less. */
+/**
+ * Clears the result of a rehearsal and the operator's approval of it. A result that shows lost data or much worse responses is kept,
+ * because the next rehearsal may test less and miss the problem.
+ */
 export function forgetRehearsal(progress: VersionProgress): void {
   const { effect, passed } = progress.rehearsal
   progress.rehearsal = { ...newRehearsal(), effect, passed: whyCaught(passed) && passed }

@@ -3,19 +3,22 @@ import type { CallFigures } from '../health/judge.js'
 import type { Phase } from '../phase.js'
 import type { Reason, StoredReason } from '../reason.js'
 
-/** What the launcher has done before this process started. */
+/** The launcher's report to this process: which releases of Instar it can start, and whether an update is on trial or has failed. */
 export interface Launch {
   /** The bundles of the releases that the launcher may start. */
   readonly bundles: readonly string[]
-  /** Set while this process is a candidate on trial. `previous` is the release to which the peer would return. */
+  /** Set while this process runs a new release of Instar on trial. `previous` is the release to which the peer would roll back. */
   readonly trial?: { readonly version: number; readonly previous: string } | undefined
-  /** Why the launcher has given up a candidate, if it has. */
+  /** Why the launcher has abandoned a new release of Instar, if it has. */
   readonly failure?: Reason | undefined
   /** The version of a committed update that did not start, if the launcher has started this earlier release instead. */
   readonly unstarted?: number | undefined
 }
 
-/** How the peer did under the previous release. The candidate need not do better. Instar 0.2.0 leaves out the optional fields. */
+/**
+ * The peer's health under the previous release of Instar. It is the baseline for the trial of an update, so the new release need not do
+ * better. Instar 0.2.0 omits the optional fields.
+ */
 export interface UpdateBaseline {
   readonly hadContact: boolean
   readonly wasServing: boolean
@@ -25,7 +28,7 @@ export interface UpdateBaseline {
   readonly hasAnsweredProbe?: boolean
 }
 
-/** What the journal keeps of one update of Instar. */
+/** The progress of one update of Instar, as the journal stores it. */
 export interface UpdateRecord {
   readonly version: number
   readonly chainId: string
@@ -35,7 +38,7 @@ export interface UpdateRecord {
   held: boolean
   goNow: boolean
   passesPause: boolean
-  /** The whole text of the last failure, and its public part. */
+  /** The full text of the last failure. `reason` is its public part. */
   cause?: string | undefined
   reason?: StoredReason | undefined
   readyMs?: number | undefined
@@ -46,14 +49,14 @@ export interface UpdateRecord {
 }
 
 /**
- * One step of an update of Instar.
- *
+ * One step of an update of Instar. The candidate is the new release.
  * - `rehearse`: let the candidate open a copy of the peer's data.
- * - `restart`: name the candidate to the launcher, and stop.
+ * - `restart`: register the candidate with the launcher, and stop this process.
  * - `checkListeners`: send the service's check through each bound listener.
- * - `prove`: fetch one of these bundles from its peer, if there are any, even if it is already here. Then check that a rehearsal could begin.
+ * - `prove`: test the networking by fetching one of the bundles in `sources`, if there are any, even if it is already stored. Then check
+ *   that a rehearsal could begin.
  * - `commit`: make the launcher start this release from now on.
- * - `leave`: make the launcher forget the candidate, and stop.
+ * - `leave`: unregister the candidate from the launcher, and stop this process.
  */
 export type UpdateTask = { readonly version: number } & (
   | { readonly step: 'rehearse' | 'restart'; readonly release: string; readonly bundle: string }

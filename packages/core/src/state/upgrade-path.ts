@@ -1,4 +1,4 @@
-// Says which versions are on this peer's upgrade path (§4). The peer skips all others: those that are superseded, and those of other channels.
+// Determines which versions are on this peer's upgrade path (§4). The peer skips all others: those that are superseded, and those of other channels.
 import { stableChannel } from '../descriptor/channel-name.js'
 import { belongsTo, hasNoPath, channelOf } from '../version-log/channels.js'
 import { entryOf, hasChannels, newestOf, supersederOf, upgradePathOf } from '../version-log/version-log.js'
@@ -22,7 +22,10 @@ export function channelField(state: State): { readonly channel?: string } {
   return channel === stableChannel ? {} : { channel }
 }
 
-/** Returns the channel on whose upgrade path a newcomer begins. Until its own channel has a release, that is the stable one. */
+/**
+ * Returns the channel from which a new peer takes its first version. That is its own channel, or the stable channel if its own has no
+ * release yet.
+ */
 export function channelToJoin(state: State): string {
   return newestOf(state.log, ownChannel(state)) === undefined ? stableChannel : ownChannel(state)
 }
@@ -38,7 +41,7 @@ export function supersederHere(state: State, version: number): number | undefine
   return supersederOf(state.log, version, state.lineage === undefined ? channelToJoin(state) : ownChannel(state))
 }
 
-/** Whether this peer does not install a version, or has left it out, or must get a repair of it. */
+/** Whether a version is not on this peer's upgrade path, because it is superseded, belongs to another channel, or is skipped by this peer. */
 export function isOffPath(state: State, version: number): boolean {
   return (
     supersederHere(state, version) !== undefined || isOfOtherChannel(state, version) || isSkippedHere(state, version)
@@ -50,13 +53,19 @@ export function isSkippedHere({ versions }: State, version: number): boolean {
   return versions.get(version)?.skippedFor !== undefined
 }
 
-/** Returns the versions that a version repairs here. If this peer skips a repair for it, it takes the place of that repair. */
+/**
+ * Returns the versions that a version supersedes at this peer. If the peer skips an earlier repair in favour of this version, the result
+ * includes the versions that the skipped repair supersedes.
+ */
 export function repairedBy({ log, versions }: State, version: number): readonly number[] {
   const skipped = [...versions.values()].filter(each => each.skippedFor === version).map(each => each.version)
   return [version, ...skipped].flatMap(each => entryOf(log, each).descriptor.supersedes)
 }
 
-/** Whether only the channels keep a version from this peer. Such a version is nothing that the peer shows, announces or waits for. */
+/**
+ * Whether a version is excluded from this peer's upgrade path only because of the peer's channel. The peer does not show, announce or wait
+ * for such a version.
+ */
 export function isOfOtherChannel(state: State, version: number): boolean {
   const { log, lineage, running } = state
   if (
@@ -73,7 +82,7 @@ export function isOfOtherChannel(state: State, version: number): boolean {
   return version > state.joinedAt || !belongsTo(log, version, channelToJoin(state))
 }
 
-/** Says why this peer gets no release of its channel, as a clause. Undefined if it has an upgrade path. */
+/** Describes in a clause why this peer cannot upgrade to any release of its channel. Returns undefined if it has an upgrade path. */
 export function channelWaitOf(state: State): string | undefined {
   const { log, lineage, running } = state
   const channel = ownChannel(state)

@@ -16,7 +16,7 @@ export interface Ticket {
   readonly addresses: readonly string[]
   /** An invitation, with which the owner of the ticket can join the network (§5). A ticket with an invitation must be kept secret. */
   readonly invitation?: TicketInvitation | undefined
-  /** The secret of a token, with which a client can call every peer. A ticket with a token must be kept secret. */
+  /** The secret of a token, with which a client can call every peer. A ticket with a token is called a connection string, and must be kept secret. */
   readonly token?: string | undefined
   /** The channel that the new peer follows. Its operator cannot choose another one. */
   readonly channel?: string | undefined

@@ -1,5 +1,5 @@
-// A channel is an upgrade path through the one signed list of versions (§4, decision 34). `upgradePathOf` computes it. These functions say who takes
-// part in a version, and which migrations it contains.
+// A channel is an upgrade path through the network's single signed list of versions (§4, decision 34). `upgradePathOf` computes that path.
+// The functions in this file determine which peers take part in a version's roll-out, and which migrations a version contains.
 import { hasOwnMigration, type ClassUpgrade } from '../descriptor/descriptor.js'
 import { stableChannel } from '../descriptor/channel-name.js'
 import { isSameJson } from '../codec/json.js'
@@ -17,7 +17,7 @@ import {
   type VersionLog
 } from './version-log.js'
 
-/** Where a peer stands. */
+/** The channel that a peer follows, and the version that it runs. */
 export interface Position {
   /** Absent for the stable channel. */
   readonly channel?: string | undefined
@@ -34,7 +34,10 @@ export function belongsTo(log: VersionLog, version: number, channel: string): bo
   return isOfferedTo(log, version, channel) || upgradePathOf(log, channel).includes(version)
 }
 
-/** Whether a peer waits until its channel has a release that upgrades from the running version. This follows a change of the channel. */
+/**
+ * Whether no release of a peer's channel has an upgrade from the peer's running version, so that the peer must wait for one. This can
+ * happen after the peer has changed its channel.
+ */
 export function hasNoPath(log: VersionLog, peer: Position): boolean {
   const { running } = peer
   const channel = channelOf(peer)
@@ -50,7 +53,7 @@ export function getsVersion(log: VersionLog, peer: Position, version: number): b
   if (version > log.length || updateAt(log, version) !== undefined || version === running) return true
   if (!hasChannels(log)) return channel === stableChannel
   if (!belongsTo(log, version, channel) || hasNoPath(log, peer)) return false
-  // A version that has left the upgrade path still counts its failures.
+  // A peer also counts for a version that a repair has removed from the upgrade path, so that failures of that version are still counted.
   return (
     version < running ||
     upgradePathOf(log, channel, running).includes(version) ||
@@ -64,7 +67,10 @@ export function missesVersion(log: VersionLog, peer: Position, version: number):
   return belongsTo(log, version, channelOf(peer)) && hasNoPath(log, peer)
 }
 
-/** Returns these versions and all whose changes they contain, in ascending order. A superseded version is not among the latter. */
+/**
+ * Returns these versions and their ancestors, in ascending order. An ancestor is an earlier version whose changes they contain, which
+ * excludes the versions that they supersede.
+ */
 export function ancestryOf(log: VersionLog, versions: readonly number[]): readonly number[] {
   const found = new Set(versions)
   for (const version of found)
@@ -72,7 +78,10 @@ export function ancestryOf(log: VersionLog, versions: readonly number[]): readon
   return [...found].sort((a, b) => a - b)
 }
 
-/** If a version is a promotion, returns the version of another channel whose code and settings it has. */
+/**
+ * If a version promotes a release from another channel, returns the version of that release. A promotion has the same code and settings as
+ * its source.
+ */
 export function promotedVersionOf(log: VersionLog, version: number): number | undefined {
   const { descriptor } = entryOf(log, version)
   if (descriptor.channels === undefined || (descriptor.reverts ?? descriptor.outlineOf) !== undefined) return undefined
@@ -91,8 +100,8 @@ export function promotedVersionOf(log: VersionLog, version: number): number | un
 }
 
 /**
- * Returns the class upgrade that has the migration of a version, or undefined if the version has none of its own. A migration that only
- * some of its starts get merely makes up for an earlier one.
+ * Returns the class upgrade that contains a version's own migration, or undefined if the version has none. If only the upgrades from some
+ * source versions migrate, they merely catch up on an earlier migration, and do not count.
  */
 export function migrationAt(log: VersionLog, lineage: Lineage, version: number): ClassUpgrade | undefined {
   const { descriptor } = entryOf(log, version)

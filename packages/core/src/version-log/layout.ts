@@ -11,13 +11,13 @@ export function layoutOf(log: VersionLog, className: string, version: number): n
   return findOrigin(log, className, version, keepsLayout)
 }
 
-/** Whether only patches and extensions of a class lie between two versions. Each can then run on the other's state. */
+/** Whether all upgrades of a class between two versions are patches or extensions. Each version can then run on the other's state. */
 export function sharesState(log: VersionLog, className: string, a: number, b: number): boolean {
   const keepsState = (each: ClassUpgrade): boolean => keepsLayout(each) || isRevertibleExtension(each)
   return findOrigin(log, className, a, keepsState) === findOrigin(log, className, b, keepsState)
 }
 
-/** Follows the upgrades that `isPassed` accepts back from a version, and returns the version at which they begin. */
+/** Goes backwards from a version through all upgrades that match the predicate, and returns the version at which that chain begins. */
 function findOrigin(
   log: VersionLog,
   className: string,
@@ -38,7 +38,10 @@ function keepsLayout(upgrade: ClassUpgrade): boolean {
   return upgrade.compatible && isOnSameState(upgrade) && (!traitsOf(upgrade).convertsState || upgrade.back === 'exact')
 }
 
-/** The exact rollback of a program can fall back to its snapshot, which would lose the writes since the upgrade. */
+/**
+ * Whether an upgrade is an extension that can be rolled back without losing data. A program with snapshots does not qualify, because its
+ * rollback can fall back to the snapshot, which loses the writes since the upgrade.
+ */
 function isRevertibleExtension(upgrade: ClassUpgrade): boolean {
   return isExtension(upgrade) && upgrade.back === 'exact' && !traitsOf(upgrade).takesSnapshot
 }
@@ -59,13 +62,19 @@ export function isRevertible(upgrade: ClassUpgrade): boolean {
   return back === 'transform' || (back === 'exact' && past === 'twin') || isRevertibleExtension(upgrade)
 }
 
-/** Whether a revert to version `base` rolls back a committed upgrade to `version`. A patch rolls back if an extension below it must follow. */
+/**
+ * Whether a revert to version `base` can roll back a committed upgrade to `version`. This includes a patch that must be rolled back so that
+ * an earlier extension can be rolled back too.
+ */
 export function isRevertibleTo(log: VersionLog, upgrade: ClassUpgrade, version: number, base: number): boolean {
   const isExact = upgrade.back === 'exact' && !traitsOf(upgrade).takesSnapshot
   return isRevertible(upgrade) || (isExact && sharesState(log, upgrade.newClass, version, base))
 }
 
-/** Whether a revert can return to the snapshot from before this upgrade. A member of a cluster must never get older files. */
+/**
+ * Whether a revert can return to the snapshot from before this upgrade. A replicated program cannot, because a member of a cluster must
+ * never return to older files.
+ */
 export function isRevertibleToSnapshot(upgrade: ClassUpgrade): boolean {
   return traitsOf(upgrade).takesSnapshot && upgrade.back !== 'none'
 }

@@ -1,5 +1,6 @@
-// Says which endpoints of other members a program may call. The build, the calling peer and the receiving peer all ask here.
-// A private network also limits the calls of classes.
+// Determines which endpoints of other members a program may call. The build, the calling peer and the receiving peer all use these
+// functions.
+// In a private network, the calls between classes are restricted too.
 
 import { callsOfUpgrade, type ClassUpgrade } from '../descriptor/descriptor.js'
 import { membersPlaceholdersOf } from '../descriptor/member-placeholders.js'
@@ -24,14 +25,14 @@ export function isSameClass(log: VersionLog, name: string, other: string): boole
 }
 
 /**
- * Whether the code of one class declares calls to another class, or to its own, at this version. The `calls` of a program
- * do not count, because they lead only to the endpoints that are open to it.
+ * Whether the code of one class declares calls to another class, or to its own, at this version. The `calls` of a program are ignored,
+ * because they give access only to the endpoints that are open to that program.
  */
 export function declaresCalls(log: VersionLog, callerClass: string, calledClass: string, version: number): boolean {
   const lineage = findLineage(log, callerClass)
   if (lineage === undefined || classNameAt(log, lineage, version) === undefined) return false
   const { className, codeVersion } = classAt(log, lineage, version)
-  // A repair has one class upgrade for each start, and the caller may have taken any of them.
+  // A repair has one class upgrade for each source version, and the caller may have used any of them.
   return entryOf(log, codeVersion)
     .descriptor.classes.filter(each => each.newClass === className)
     .flatMap(each => callsOfUpgrade(each.program === undefined ? each : { ...each, calls: [] }))
@@ -39,8 +40,9 @@ export function declaresCalls(log: VersionLog, callerClass: string, calledClass:
 }
 
 /**
- * Returns the endpoints that a release opens to the members of a class. An endpoint lists those classes in `openTo`. Without that list, a
- * program that declares no `calls` opens the endpoints that its placeholders name to its own class. `{members}` names the main endpoint.
+ * Returns the endpoints of a release that the members of `callerClass` may call. An endpoint lists the allowed classes in `openTo`. An
+ * endpoint without `openTo` is open to the program's own class, if a members placeholder names it and the program declares no `calls`. The
+ * placeholder `{members}` names the main endpoint.
  */
 export function endpointsOpenTo(log: VersionLog, upgrade: ClassUpgrade, callerClass: string): Endpoint[] {
   const { program, calls, newClass } = upgrade
@@ -53,9 +55,8 @@ export function endpointsOpenTo(log: VersionLog, upgrade: ClassUpgrade, callerCl
 }
 
 /**
- * Returns the classes that the program of a class upgrade calls: those of its `calls`, and its own class if it opens an endpoint to it.
- * A program without a placeholder for members calls none.
- *
+ * Returns the classes that the program of a class upgrade calls. These are the classes in its `calls`, plus its own class if it opens an
+ * endpoint to that class. A program without a members placeholder, such as `{members}`, calls none.
  * @param version the version that contains the class upgrade
  */
 export function programsCalledBy(log: VersionLog, upgrade: ClassUpgrade, version: number): CalledProgram[] {
@@ -80,7 +81,7 @@ function releasesWith(log: VersionLog, called: CalledClass): ClassUpgrade[] {
   })
 }
 
-/** Says why a program of the newest version could not call the members that it names. Returns undefined if all programs can. */
+/** Checks that each program of the newest version can call the members that it names. Returns the first problem, or undefined. */
 export function flawOfMemberCalls(log: VersionLog): string | undefined {
   for (const upgrade of log.at(-1)?.descriptor.classes ?? []) {
     const flaw = flawOfCaller(log, upgrade)

@@ -11,18 +11,19 @@ import {
 } from './version-log.js'
 import { belongsTo, channelOf } from './channels.js'
 
-/** A class and a version, as a call names them. */
+/** The target of a call: a class name and a version. */
 export interface CalledClass {
   readonly className: string
   readonly version: number
 }
 
-/** Each call between objects needs its contract's versions. Logs are immutable, so the results stay valid. */
+/** Caches the versions of each contract, because every call between objects needs them. Logs are immutable, so the results stay valid. */
 const versionsByLog = new WeakMap<VersionLog, Map<string, readonly CalledClass[]>>()
 
 /**
  * Returns all versions at which a class has the contract with this {@link contractIdOf id}, each with the name that the class has there.
- * The newest comes first, so that calls keep no older version from retiring. Superseded versions come last, because most peers refuse them.
+ * The newest comes first, so that callers use it, and older versions can retire. Superseded versions come last, because most peers refuse
+ * them.
  */
 export function versionsWithContract(
   log: VersionLog,
@@ -71,8 +72,8 @@ export function contractIdAt(log: VersionLog, lineage: Lineage, version: number)
 }
 
 /**
- * Whether a peer of this class calls a contract: with the code that it runs, can roll back to, or will upgrade to. The calls of
- * simulation objects do not count, because two classes could then keep each other's old versions for ever.
+ * Whether a peer of this class calls a contract from the code that it runs, can roll back to, or will upgrade to. The calls of simulation
+ * objects do not count, because two classes could then prevent each other's old versions from ever retiring.
  */
 export function callsContract(
   log: VersionLog,
@@ -83,7 +84,7 @@ export function callsContract(
     if (version > running && !upgradePathOf(log, channelOf(lineage), running).includes(version)) return false
     if (version < running && !belongsTo(log, version, channelOf(lineage)) && version !== floor) return false
     const { className, codeVersion } = classAt(log, lineage, version)
-    // A repair has one class upgrade for each start, and the peer may have taken any of them.
+    // A repair has one class upgrade for each source version, and the peer may have used any of them.
     return entryOf(log, codeVersion).descriptor.classes.some(
       ({ newClass, calls = [] }) => newClass === className && calls.some(each => contractIdOf(log, each) === contractId)
     )

@@ -1,7 +1,8 @@
-// The data of a program records the steps that it has had. A release states which steps it needs and reads. These functions compare the
-// two, for a peer and for the plan of a release.
+// A program's data has a record of the migration steps that have run on it. A release declares which steps it needs, and which further
+// steps it can read the results of. These functions compare the record with that declaration, both at a peer and when a release is planned.
 //
-// Instar 0.3.0 had no steps. A command of its `--migrate` counts as a step named after its version, and its releases state nothing.
+// Instar 0.3.0 had no migration steps, so its releases declare none. Its `--migrate` command counts as a step that is named after its
+// version.
 
 import type { ClassUpgrade, Descriptor } from '../descriptor/descriptor.js'
 import { parentsOf, sourceVersionOf } from '../descriptor/source-versions.js'
@@ -28,11 +29,11 @@ import {
   type VersionLog
 } from './version-log.js'
 
-/** What an upgrade does to data with a certain record. */
+/** The migration steps that an upgrade must run, given the steps that have already run on the data. */
 export interface StepPlan {
-  /** The steps to run, in order, each with the version whose files have it. */
+  /** The steps to run, in order, each with the version whose files contain it. */
   readonly run: ReadonlyArray<{ readonly name: string; readonly version: number }>
-  /** The record after the upgrade. */
+  /** The names of all steps that the data will have recorded after the upgrade. */
   readonly record: readonly string[]
   /** Why the upgrade must not begin, and what the authors can do, as a clause. */
   readonly obstacle?: string
@@ -40,10 +41,10 @@ export interface StepPlan {
 
 const noSteps: Steps = { files: {}, gone: [], accepted: [], had: {} }
 
-/** The steps of each class at a version. The history before an entry never changes, so the results stay valid. */
+/** Caches the migration steps of each class at a version. The history before a log entry never changes, so the results stay valid. */
 const stepsByEntry = new WeakMap<VersionEntry, ReadonlyMap<string, Steps>>()
 
-/** Returns the steps that a class needs and reads at a version. A class that does not exist there has none. */
+/** Returns the migration steps that a class needs or accepts at a version. A class that does not exist at that version has none. */
 export function stepsAt(log: VersionLog, lineage: Lineage, version: number): Steps {
   if (!stepsByEntry.has(entryOf(log, version)))
     for (const entry of log) if (!stepsByEntry.has(entry)) stepsByEntry.set(entry, stepsByClass(log, entry.descriptor))
@@ -51,8 +52,9 @@ export function stepsAt(log: VersionLog, lineage: Lineage, version: number): Ste
 }
 
 /**
- * Compares a record with the release of `version`. A needed step whose file is gone comes from the last release that has it, and runs
- * before the steps which that release does not know.
+ * Plans the migration steps that bring data with the applied steps in `record` to the release of `version`. If that release no longer
+ * contains the file of a needed step, the file comes from the last release that does. Such a step runs before all steps that its release
+ * does not know.
  */
 export function planSteps(
   log: VersionLog,
@@ -62,7 +64,7 @@ export function planSteps(
   halted: { has(version: number): boolean }
 ): StepPlan {
   const steps = stepsAt(log, lineage, version)
-  // A release that states no steps runs its own migrations, as its authors have decided.
+  // A release that declares no steps runs its own migration commands, as its authors have configured them. So no steps are planned for it.
   const isStated = entryOf(log, version).descriptor.steps?.some(each => each === steps) === true
   const after = sortSteps([...record, ...leastRecord(steps)])
   const refuse = (obstacle: string): StepPlan => ({ run: [], record: after, obstacle })
@@ -132,14 +134,18 @@ function stepsByClass(log: VersionLog, descriptor: Descriptor): ReadonlyMap<stri
   return found
 }
 
-/** A release that states nothing needs the migrations of its parents, and reads those of all versions from which it upgrades. */
+/**
+ * Infers the steps of a release that declares none. It needs the migrations of its parent versions, and accepts those of all versions from
+ * which it upgrades.
+ */
 function unstatedSteps(log: VersionLog, descriptor: Descriptor, className: string): Steps {
   const { version, classes } = descriptor
   const upgrades = classes.filter(each => each.newClass === className)
   const ofParents = upgrades.filter(each => parentsOf(descriptor).includes(sourceVersionOf(each, version)))
   const before = (each: ClassUpgrade): Steps =>
     knownSteps(log, sourceVersionOf(each, version)).get(each.oldClass ?? '') ?? noSteps
-  // A folder keeps the module of the version before it. With a module of its own, the command is a transform.
+  // A release that is built from a folder reuses the previous version's module, and its `migrate` command counts as a step. If a release
+  // has its own module, the command is a transform instead.
   const isMigration = (each: ClassUpgrade): boolean =>
     each.program?.migrate !== undefined &&
     classesAt(log, sourceVersionOf(each, version)).get(className)?.bundle === each.bundle

@@ -58,7 +58,11 @@ export function appendVersion(log: VersionLog, descriptor: Descriptor): VersionL
   ]
 }
 
-/** A version of the service builds on earlier ones. If one of those is only an outline, this peer would misread the later one too (§16). */
+/**
+ * If a descriptor is too new for this release of Instar, the peer keeps only its basic fields, called the outline. A version of the service
+ * builds on earlier versions. If one of those is only an outline, this peer would misread the later version too, so it also becomes an
+ * outline (§16).
+ */
 function readableAfter(log: VersionLog, descriptor: Descriptor, hash: string): Descriptor {
   const { instar, outlineOf } = descriptor
   if (instar !== undefined || outlineOf !== undefined || log.every(each => each.descriptor.outlineOf === undefined))
@@ -98,7 +102,8 @@ export interface Lineage {
 
 // Objects can take different upgrade paths (§4). If version 4 supersedes versions 2 and 3, an object can reach it directly from version 1,
 // 2 or 3. So a path is computed backwards from its end. Each step leads to the nearest lower version, skipping superseded versions that
-// this object never ran. A version with `channels` names its steps: from the object's last version if it can, or else from its base.
+// this object never ran. A version with `channels` lists its source versions explicitly. The step leads to the object's last version if
+// that is a source version, and otherwise to the version's base.
 
 /** Returns the version before the given one on an object's upgrade path, or 0 if there is none. */
 export function versionBefore(
@@ -141,7 +146,7 @@ export function supersederOf(log: VersionLog, version: number, channel?: string)
   return undefined
 }
 
-/** What a log says about channels. */
+/** The cached channel data of one version log. */
 interface Channels {
   /** The first version that names channels, or Infinity. */
   readonly since: number
@@ -180,7 +185,7 @@ export function newestOf(log: VersionLog, channel: string): number | undefined {
   return channelsIn(log).newest.get(channel)
 }
 
-/** Whether a version was released for a channel. Once a network has channels, the number of an update of Instar is in none of them. */
+/** Whether a version was released for a channel. Once a network has channels, an update of Instar belongs to none of them. */
 export function isOfferedTo(log: VersionLog, version: number, channel: string): boolean {
   const { descriptor } = entryOf(log, version)
   return (
@@ -195,7 +200,7 @@ export function isOfferedTo(log: VersionLog, version: number, channel: string): 
 export function upgradePathOf(log: VersionLog, channel: string, running = 0): readonly number[] {
   const { newest, paths } = channelsIn(log)
   let version = newest.get(channel) ?? 0
-  // Other peers can invent any number of channels and versions, so those must not fill the cache.
+  // Return before using the cache. Other peers can announce any channel and version, and invented values must not fill the cache.
   if (version <= running) return []
   const key = `${channel} ${running}`
   const known = paths.get(key)
@@ -344,12 +349,15 @@ export function updateAt(log: VersionLog, version: number): InstarUpdate | undef
   return log[version - 1]?.descriptor.instar
 }
 
-/** Whether a release of Instar is too old for a version (§16). No release can run a version of which it has only the outline. */
+/**
+ * Whether a release of Instar is too old to run a version (§16). That is always so if the release could read only an outline of the
+ * version's descriptor.
+ */
 export function needsNewerInstar({ descriptor }: VersionEntry, release: string): boolean {
   return descriptor.outlineOf !== undefined || !canRun(descriptor.runtime, release)
 }
 
-/** Returns the first version on its upgrade path at which a peer must stop, because its release of Instar is too old. */
+/** Returns the first version on a peer's upgrade path that needs a newer release of Instar than the peer has. */
 export function firstTooNew(
   log: VersionLog,
   running: number,

@@ -3,13 +3,16 @@ import type { Overview, PeerStatus, RollOut } from '@instar/node/control'
 import { createContext } from 'preact'
 import { useContext, useEffect, useState } from 'preact/hooks'
 
-/** What every view needs. */
+/** The data about the network that every view of the dashboard needs. */
 export interface Network {
   readonly overview: Overview
   readonly status: PeerStatus
-  /** The roll-out of the newest version of the peer's channel, with its most urgent members. Undefined until the peer knows a version. */
+  /**
+   * The roll-out of the newest version in the peer's channel, with only the members that most need attention. Undefined until the peer
+   * knows a version.
+   */
   readonly newest: RollOut | undefined
-  /** The peer's clock. The browser may run on another machine. */
+  /** The current time on the peer's clock. The browser may run on another machine, whose clock can differ. */
   readonly nowMs: number
   readonly nameOf: (peer: string) => string
   /** Replaces the peer ids in a text by names. */
@@ -17,22 +20,25 @@ export interface Network {
 }
 
 export interface Live<T> {
-  /** The last answer. It stays while later requests fail. */
+  /** The last successful response. It is kept while later requests fail. */
   readonly value?: T | undefined
   readonly error?: string
 }
 
 const pollMs = 1000
-/** A slow answer lengthens the pause before the next request by this factor, so that the page never keeps a peer busy. */
+/** The delay before the next poll grows by this multiple of the last request's latency, so that the page never overloads a peer. */
 const restFactor = 10
 const pollMsMax = 10_000
-/** A list of all members is kept this long for each member: 30 s among 10,000. */
+/** The minimum polling interval for a list of all members, per member: 30 s for 10,000 members. */
 const listKeepMsPerPeer = 3
-/** Names change seldom, so they are kept longer. */
+/** How long the names of members are cached, per member. Names rarely change, so this is longer than for other lists. */
 const namesKeepMsPerPeer = 10
 const timeoutMs = 10_000
 
-/** Moves the secret out of the address, so that copied links and screenshots do not contain it. Only this port can read the storage. */
+/**
+ * Moves the secret from the page's URL into `localStorage`, so that copied links and screenshots do not contain it. Only pages on the same
+ * port can read that storage.
+ */
 export function keepSecret(): void {
   const secret = /^#secret=([\w-]+)/.exec(location.hash)?.[1]
   if (secret === undefined) return
@@ -56,7 +62,7 @@ export async function ask<T>(path: string, body?: object): Promise<T> {
   return answer as T
 }
 
-/** Loads a value again and again while the page is visible, and at once when `key` or the peer has changed. */
+/** A hook that polls a value while the page is visible. It also reloads immediately when `key` changes, and after each POST to the peer. */
 export function useLive<T>(key: string, load: (key: string) => Promise<T> = ask, pauseMsMin = 0): Live<T> {
   const [live, setLive] = useState<Live<T>>({})
   useEffect(() => {
@@ -89,18 +95,21 @@ export function useLive<T>(key: string, load: (key: string) => Promise<T> = ask,
   return live
 }
 
-/** Like {@link useLive}, for a list of all members. The pause grows with the network. */
+/** Like {@link useLive}, for a list of all members. The polling interval grows with the number of members. */
 export function useLiveList<T>(key: string, load?: (key: string) => Promise<T>): Live<T> {
   return useLive(key, load, listKeepMsPerPeer * useNetwork().status.peerCounts.known)
 }
 
-/** Loads a roll-out with all members, for the views that search them. Until then, the newest roll-out has its most urgent members. */
+/**
+ * Loads a roll-out with all its members, for the views that search them. While the list loads, the newest roll-out shows only the members
+ * that most need attention.
+ */
 export function useWholeRollOut(version: number): Live<RollOut> {
   const { newest } = useNetwork()
   const live = useLiveList<RollOut>(`/v1/roll-out?version=${version}&limit=${Number.MAX_SAFE_INTEGER}`)
   const whole = live.value?.version === version ? live.value : undefined
   if (newest?.version !== version) return { ...live, value: whole }
-  // The short form is loaded more often, so a new failure does not wait for the long list.
+  // Prefer the entries of the short list. It is polled more often, so a new failure appears before the full list is reloaded.
   const urgent = new Set(newest.peers.map(each => each.peer))
   const others = whole?.peers.filter(each => !urgent.has(each.peer)) ?? []
   return { value: { ...newest, peers: [...newest.peers, ...others] } }

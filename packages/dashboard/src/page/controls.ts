@@ -7,25 +7,28 @@ interface Choice {
   readonly perform: (action: OperatorAction) => void
 }
 
-/** The dialog that asks before a risky action. */
+/** The dialog in which the operator confirms a risky action. */
 export interface Question {
   readonly action: OperatorAction
-  /** The first answer has the focus. */
+  /** The buttons of the dialog. The first one has the focus. */
   readonly answers: ReadonlyArray<{ readonly text: string; readonly value: string; readonly look?: string }>
-  /** Takes the value of an answer. The Escape key gives an empty value. */
+  /** Receives the `value` of the clicked button, or an empty string after the Escape key. */
   readonly onClose: (value: string) => void
 }
 
-/** Returns a button for each action that the peer offers, and the open question. A risky action runs only after its confirmation. */
+/**
+ * Returns a button for each action that the peer offers, and the confirmation dialog if one is open. A risky action runs only after its
+ * confirmation.
+ */
 export function toControls(actions: readonly OperatorAction[], { chosen, choose, perform }: Choice) {
   const buttons = actions.map(action => ({
     text: action.isRisky ? `${action.label}…` : action.label,
     title: action.effect,
-    // The second click of a double click would hit the button that has replaced this one.
+    // Ignore the second click of a double click, because it would hit the button that has replaced this one.
     onClick: ({ detail }: { detail: number }) => detail < 2 && (action.isRisky ? choose : perform)(action)
   }))
-  // The question ends with the offer. A late "Upgrade anyway" would turn off the health checks of a trial that has begun meanwhile.
-  // It also ends if a rehearsal finds another loss, which changes the `chainId` (R28).
+  // Close the dialog when the peer no longer offers the action. Otherwise a late "Upgrade anyway" would turn off the health checks of a
+  // trial that has begun meanwhile. The dialog also closes if a rehearsal finds a different data loss, which changes the `chainId` (R28).
   const action = actions.find(each => each.label === chosen?.label && each.body.chainId === chosen.body.chainId)
   const question: Question | undefined = action && {
     action,

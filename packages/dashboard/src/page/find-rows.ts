@@ -1,6 +1,6 @@
 const pageRows = 50
 
-/** Returns one page of the rows that match a search and a kind. An empty text matches all rows, and pages count from 0. */
+/** Returns one page of the rows that match a search text and a kind. An empty search or kind matches all rows. Pages count from 0. */
 export function findRows<Row>(
   rows: readonly Row[],
   { search, kind, page }: { search: string; kind: string; page: number },

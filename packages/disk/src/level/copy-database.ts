@@ -7,8 +7,9 @@ import { contentOf } from './manifest.js'
 const attemptsMax = 20
 
 /**
- * Copies a database into a folder, even while a process writes to it. The copy is the same as after a kill of that process. Tables never
- * change, so they become hard links, and a large database takes no longer than a small one. Does nothing if there is no database.
+ * Copies a database into a folder, even while a process writes to it. The copy is crash-consistent: it looks as if that process had been
+ * killed. Table files never change, so they are hard-linked, and copying a large database takes no longer than a small one. Does nothing if
+ * there is no database.
  *
  * @throws InstarError DataDirectoryInUse if the list of tables changes during each attempt
  */
@@ -21,7 +22,8 @@ export async function copyDatabase(from: string, to: string): Promise<void> {
     for (const name of await filesIn(from)) {
       const [source, target] = [join(from, name), join(to, name)]
       const copy = async () => pin(source, file => copyFile(file, target))
-      // LevelDB deletes a file only after the manifest has stopped naming it. Some file systems have no hard links.
+      // Ignoring a missing file is safe: LevelDB changes the manifest before it deletes a file, and a changed manifest causes a retry. Fall
+      // back to copying, because some file systems have no hard links.
       await (name.endsWith('.ldb') ? link(source, target).catch(copy) : copy()).catch(unlessMissing)
     }
     if ((await manifestOf(from)) === before) return
@@ -29,7 +31,7 @@ export async function copyDatabase(from: string, to: string): Promise<void> {
   throw new InstarError('DataDirectoryInUse', `The database ${from} changes too fast to be copied: try again.`)
 }
 
-/** The list leaves out `LOCK`, because a process loses its lock when it closes that file. */
+/** Lists the files to copy. It omits `LOCK`, because opening and closing that file would release this process's lock on the database. */
 async function filesIn(directory: string): Promise<string[]> {
   return (await readdir(directory)).filter(name => /^(CURRENT|MANIFEST-\d+|\d+\.(log|ldb))$/.test(name))
 }

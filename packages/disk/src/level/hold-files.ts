@@ -33,12 +33,12 @@ export async function holdFiles({ location }: { readonly location?: string }, si
 
 async function newestFiles(directory: string, countMax: number): Promise<ReadonlySet<string>> {
   const names = (await readdir(directory).catch(ignore)) ?? []
-  // Closing the file LOCK would release LevelDB's lock on the database, so take only tables and logs.
+  // Closing the file LOCK would release LevelDB's lock on the database, so open only tables and logs.
   const files = names.filter(name => /^\d+\.(ldb|log)$/.test(name))
   return new Set(files.sort((a, b) => parseInt(b) - parseInt(a)).slice(0, countMax))
 }
 
-/** A file that is not held is only deleted more slowly. */
+/** Swallows an error. That is safe here, because LevelDB merely takes longer to delete a file that this module failed to keep open. */
 function ignore(): undefined {
   return undefined
 }

@@ -1,14 +1,14 @@
 import { crc32c } from '@instar/core'
 
-// The format of LevelDB's logs and manifests (see doc/log_format.md of LevelDB). A file consists of blocks of 32 KiB, and a block consists
-// of pieces. Each piece has a header with checksum, length and kind. A record is either one whole piece, or a first piece, any number of
-// middle pieces, and a last piece. If the rest of a block is too short for a header, it is filled with zeros.
+// Reads the format of LevelDB's logs and manifests (see doc/log_format.md of LevelDB). A file consists of blocks of 32 KiB, and a block
+// consists of fragments. Each fragment has a header with checksum, length and type. A record is either one full fragment, or a first
+// fragment, any number of middle fragments, and a last fragment. If the rest of a block is too short for a header, it is filled with zeros.
 const blockBytes = 32 * 1024
 const headerBytes = 7
 const sectorBytes = 512
 const whole = 1
 const first = 2
-// The kind code of a record's last piece. Code 3, a middle piece, needs no constant.
+// The type code of a record's last fragment. Code 3, a middle fragment, needs no constant.
 const last = 4
 
 export interface LogReading {
@@ -45,7 +45,7 @@ export function readLogRecords(bytes: Buffer): LogReading {
   return { records, end: 'whole', endsAt: bytes.length }
 }
 
-/** Returns the piece at a position. Returns `undefined` if the piece is damaged or does not fit into its block. */
+/** Returns the record fragment at a position. Returns `undefined` if the fragment is damaged or does not fit into its block. */
 function pieceAt(bytes: Buffer, at: number, left: number): { kind: number; data: Buffer } | undefined {
   if (at + headerBytes > bytes.length) return undefined
   const length = bytes.readUInt16LE(at + 4)
@@ -73,14 +73,14 @@ function lastSectorOf(bytes: Buffer): number {
   return Math.floor((bytes.length - 1) / sectorBytes) * sectorBytes
 }
 
-/** Returns whether a piece's checksum matches if the piece is assumed to end at `end`. If so, only its length field is damaged. */
+/** Whether a fragment's checksum matches if the fragment is assumed to end at `end`. If so, only its length field is damaged. */
 function isWholeTo(bytes: Buffer, at: number, end: number): boolean {
   return unmask(bytes.readUInt32LE(at)) === crc32c(bytes.subarray(at + 6, end))
 }
 
 /**
- * Returns whether a complete piece follows later in the log. In the current block, the search tries every offset, because the length field
- * may be damaged. In later blocks, it tries only offset 0, because every block starts with a piece.
+ * Whether a complete fragment follows later in the log. In the current block, the search tries every offset, because the length field may
+ * be damaged. In later blocks, it tries only offset 0, because every block starts with a fragment.
  */
 function hasPieceBehind(bytes: Buffer, at: number): boolean {
   const blockEnd = at + (blockBytes - (at % blockBytes))
@@ -108,7 +108,10 @@ type LoggedOperation =
 
 const batchHeaderBytes = 12
 
-/** @throws RangeError if the bytes are not a batch */
+/**
+ * Parses a log record as a LevelDB write batch.
+ * @throws RangeError if the bytes are not a batch
+ */
 export function parseBatch(record: Buffer): LoggedBatch {
   const sequence = Number(record.readBigUInt64LE(0))
   const count = record.readUInt32LE(8)

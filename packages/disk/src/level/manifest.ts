@@ -11,11 +11,14 @@ export interface Manifest {
    */
   readonly logsFrom: number
   readonly previousLog: number
-  /** The number of the newest operation when the manifest was written. */
+  /** The sequence number of the newest operation at the time when the manifest was written. */
   readonly lastSequence: number
   /** The size in bytes of each table of the database, by the table's number. */
   readonly tables: ReadonlyMap<number, number>
-  /** The table that ends where the log `logsFrom` begins. Absent if that log was begun when the database was opened. */
+  /**
+   * The table that LevelDB flushed when it started the log `logsFrom`, so its operations directly precede that log's. Absent if that log
+   * was started when the database was opened.
+   */
   readonly flushedTable?: number | undefined
   readonly damagedAt?: number
 }
@@ -95,7 +98,7 @@ export async function readManifest(directory: string, damaged: Damaged): Promise
   return undefined
 }
 
-/** Returns the bytes of a database's file. Refuses a link or a pipe, which a class can put into its state. */
+/** Returns the bytes of a database file. It refuses a symbolic link or a pipe, because the author's code could put one into its state folder. */
 export async function contentOf(path: string): Promise<Buffer> {
   return pin(path, file => readFile(file))
 }

@@ -17,7 +17,7 @@ export interface OpenVerifiedInit<K, V> {
   readonly damaged: Damaged
   /** Checks the database files for damage. Omit it if the caller has already checked them. */
   readonly tables?: TableVerifier | undefined
-  /** How long to wait for a process that is about to close the database. Default: not at all. */
+  /** How long to wait for another process to release the database's lock. By default, a locked database fails immediately. */
   readonly patience?: Patience | undefined
 }
 
@@ -26,7 +26,7 @@ export interface Patience {
   readonly signal: AbortSignal
 }
 
-/** The pauses between attempts to open a locked database. */
+/** The backoff between attempts to open a locked database. */
 const lockedRetries = { retryMinMs: 1, retryMaxMs: 20 }
 
 /**
@@ -50,7 +50,10 @@ export async function openVerified<K, V>(init: OpenVerifiedInit<K, V>): Promise<
   }
 }
 
-/** LevelDB would write through a link that a host has left. The peer opens a state only while no host can write there, so one check is enough. */
+/**
+ * Rejects links and special files among the database's files, because LevelDB would write through a link that a host process has left
+ * there. One check is enough, because the peer opens a state only while no host process can write to it.
+ */
 async function assertOrdinaryFiles(directory: string, damaged: Damaged): Promise<void> {
   const entries = await readdir(directory, { withFileTypes: true }).catch(unlessMissing)
   const odd = entries?.find(
@@ -63,7 +66,7 @@ async function assertOrdinaryFiles(directory: string, damaged: Damaged): Promise
 async function openNow<K, V>({ directory, make, damaged }: OpenVerifiedInit<K, V>): Promise<Level<K, V>> {
   await undoUnfinishedCreation(directory)
   const { batches, afterGap } = await readUnwritten(directory, damaged)
-  // LevelDB would replay these logs, and so apply writes without the writes before them.
+  // Rename the logs that follow a gap. Otherwise LevelDB would replay them, and apply their writes although earlier writes are lost.
   for (const path of afterGap.toReversed()) {
     await rename(path, `${path}.after-gap`).catch(unlessMissing)
     await syncPath(directory)
@@ -80,8 +83,9 @@ async function openNow<K, V>({ directory, make, damaged }: OpenVerifiedInit<K, V
 }
 
 /**
- * LevelDB does not sync the first manifest of a new database, so a power cut can leave that file empty. LevelDB replaces the manifest
- * before it accepts a write. Without the file `CURRENT`, it creates the database again.
+ * Cleans up a database whose creation a power cut interrupted. LevelDB does not sync the first manifest of a new database, so that file can
+ * be empty. No data is lost, because LevelDB replaces that manifest before it accepts a write. Deleting the file `CURRENT` makes LevelDB
+ * create the database again.
  */
 async function undoUnfinishedCreation(directory: string): Promise<void> {
   const first = 'MANIFEST-000001'
@@ -109,8 +113,9 @@ export interface Unwritten {
   /** The batches up to the first lost one, oldest first. */
   readonly batches: readonly LoggedBatch[]
   /**
-   * The paths of the logs that follow a log whose end is lost. A power cut causes such a gap if a new log reaches the disk first. No write
-   * in these logs was acknowledged as durable, because {@link syncOlderLogs} would have closed the gap.
+   * The paths of the logs that come after a gap, where the end of an earlier log was lost. A power cut causes such a gap if a new log
+   * reaches the disk before the old one. No write in these logs was acknowledged as durable, because {@link syncOlderLogs} would then have
+   * synced the earlier log.
    */
   readonly afterGap: readonly string[]
 }
@@ -160,8 +165,8 @@ async function readLogs(directory: string, damaged: Damaged): Promise<Unwritten>
 }
 
 /**
- * Returns the number at which the logs must begin. It shows whether an empty log has lost all its writes, or never had any. The manifest
- * gives only an upper bound, because its number includes writes that were still in the log.
+ * Returns the sequence number at which the logs must begin. This tells an empty log that has lost its writes from one that never had any.
+ * The manifest's own number is only an upper bound, because it includes writes that were still in the log.
  */
 async function firstLogged(directory: string, { flushedTable, lastSequence }: Manifest): Promise<number> {
   const flushed = flushedTable === undefined ? undefined : await lastSequenceOf(directory, flushedTable)
@@ -169,8 +174,7 @@ async function firstLogged(directory: string, { flushedTable, lastSequence }: Ma
 }
 
 /**
- * Makes sure that an open database contains the batches that were read from its log before it was opened.
- *
+ * Ensures that an open database contains the batches that were read from its log before it was opened, and replays them if not.
  * @returns whether LevelDB had skipped some of them
  */
 export async function assureWritten(
@@ -219,9 +223,8 @@ export function syncOlderLogs(db: { readonly location?: string }): Promise<void>
 }
 
 /**
- * Makes all finished writes durable. Unlike a synced write, it does not make other writes wait.
- *
- * @param logsMin it does nothing if the database has fewer logs
+ * Makes all completed writes durable by syncing the database's log files. Unlike a synced write, this does not block other writes.
+ * @param logsMin the function does nothing if the database has fewer logs than this
  */
 export async function syncLogs({ location }: { readonly location?: string }, logsMin = 1): Promise<void> {
   // A database in memory has no logs.
@@ -229,6 +232,7 @@ export async function syncLogs({ location }: { readonly location?: string }, log
   const names = (await readdir(location).catch(unlessMissing)) ?? []
   const logs = names.filter(name => /^\d+\.log$/.test(name))
   if (logs.length < logsMin) return
-  // A concurrent write may have started yet another log, so sync all of them. LevelDB deletes a log only after it has synced its table.
+  // Sync all logs, because a concurrent write may have started another one. A missing log is harmless, because LevelDB deletes a log only
+  // after it has synced the table with that log's data.
   for (const name of logs) await syncPath(join(location, name)).catch(unlessMissing)
 }

@@ -41,7 +41,7 @@ export class ReopeningDatabase {
     return new ReopeningDatabase(await openDatabase(directory, damaged, new TableVerifier()), damaged)
   }
 
-  /** Reads the database. Do not keep this object, because reopening replaces it. */
+  /** The read methods of the database. Do not store the returned object, because reopening the database replaces it. */
   get reader(): Pick<StringKeyedLevel, 'get' | 'getSync' | 'keys' | 'iterator'> {
     return this.#db
   }
@@ -99,7 +99,7 @@ export class ReopeningDatabase {
   }
 
   async #reopen(): Promise<void> {
-    // A closed database has no lock and cannot be read. So close it only when the disk has room to open it again.
+    // Close the database only if the disk has enough space to open it again. While it is closed, it holds no lock and cannot be read.
     await assertRoomToOpen(this.#db.location)
     await this.#db.close()
     this.#db = await openDatabase(this.#db.location, this.#damaged)
@@ -116,8 +116,8 @@ function openDatabase(directory: string, damaged: Damaged, tables?: TableVerifie
 const smallFilesBytes = 64 * 1024
 
 /**
- * Throws if the disk has no room for the table into which LevelDB copies its logs when it opens. This function writes a test file, because
- * the free space of a disk does not show quotas.
+ * Throws if the disk lacks space for the table into which LevelDB copies its logs when it opens. The check writes a test file, because the
+ * disk's reported free space ignores quotas.
  */
 async function assertRoomToOpen(directory: string): Promise<void> {
   let bytes = smallFilesBytes

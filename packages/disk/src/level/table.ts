@@ -10,7 +10,7 @@ import { ByteReader, unmask } from './log.js'
 // file is checked only once.
 //
 // LevelDB would verify checksums only with the option `verify_checksums`, which the package classic-level does not set. Without a check,
-// one changed byte would give a wrong answer. The next compaction would even store that byte with a valid checksum.
+// one changed byte would make a read return wrong data. The next compaction would even store that byte with a valid checksum.
 
 /** How much data a table check has read. Both counts are 0 if all tables had already been checked. */
 export interface TablesRead {
@@ -27,7 +27,7 @@ interface LookInit {
   readonly pause?: (tookMs: number) => Promise<void>
 }
 
-/** Checks the tables of databases, and remembers which of them are undamaged. */
+/** Verifies the table files of LevelDB databases, and caches which files have passed. */
 export class TableVerifier {
   /** Maps the path of each checked file to its inode, size and modification time, which reveal whether the file was replaced. */
   readonly #whole = new Map<string, string>()
@@ -66,7 +66,7 @@ export class TableVerifier {
     return read
   }
 
-  /** Forgets deleted tables. Otherwise the map would grow as long as the peer runs. */
+  /** Evicts deleted tables from the cache. Otherwise the cache would grow for as long as the peer runs. */
   #forget(directory: string, seen: ReadonlySet<string>): void {
     for (const path of this.#whole.keys())
       if (dirname(path) === join(directory) && !seen.has(path)) this.#whole.delete(path)
@@ -77,7 +77,7 @@ function tablePath(directory: string, number: number): string {
   return join(directory, `${String(number).padStart(6, '0')}.ldb`)
 }
 
-/** Returns the number of the newest operation in a table. Undefined if the table is gone or damaged. */
+/** Returns the sequence number of the newest operation in a table. Returns undefined if the table is missing or damaged. */
 export async function lastSequenceOf(directory: string, table: number): Promise<number | undefined> {
   const bytes = await contentOf(tablePath(directory, table)).catch(unlessMissing)
   if (bytes === undefined || judgeTable(bytes) !== undefined) return undefined
@@ -86,7 +86,7 @@ export async function lastSequenceOf(directory: string, table: number): Promise<
     let key = Buffer.alloc(0)
     for (const { sharedBytes, keyEnd } of entriesIn(bytes, block)) {
       key = Buffer.concat([key.subarray(0, sharedBytes), keyEnd])
-      // A key ends with one byte for the kind of the operation, and seven bytes for its number.
+      // A key ends with one byte for the type of the operation, and seven bytes for its sequence number.
       last = Math.max(last, Number(key.readBigUInt64LE(key.length - 8) >> 8n))
     }
   }
@@ -125,7 +125,7 @@ interface Handle {
 /** The check of a table pauses after this many bytes. */
 const sliceBytes = 256 * 1024
 
-/** Returns how a table is damaged, or `undefined` if it is undamaged. */
+/** Describes the damage in a LevelDB table file, or returns `undefined` if the file is intact. */
 export function judgeTable(bytes: Buffer): string | undefined {
   const looking = scanTable(bytes)
   for (;;) {
@@ -183,7 +183,7 @@ function* handlesIn(bytes: Buffer, index: Handle): Generator<Handle> {
   for (const { value } of entriesIn(bytes, index)) yield handleOf(new ByteReader(value, 0))
 }
 
-/** Yields the entries of a block. Each key begins with `sharedBytes` of the key before it. */
+/** Yields the entries of a block. Keys are prefix-compressed: each key starts with the first `sharedBytes` bytes of the previous key. */
 function* entriesIn(bytes: Buffer, at: Handle): Generator<{ sharedBytes: number; keyEnd: Buffer; value: Buffer }> {
   assertWhole(bytes, at)
   const stored = bytes.subarray(at.offset, at.offset + at.size)
@@ -201,7 +201,10 @@ function* entriesIn(bytes: Buffer, at: Handle): Generator<{ sharedBytes: number;
   }
 }
 
-/** Snappy needs three bytes to copy 64 bytes, so valid data cannot grow by more than this factor. */
+/**
+ * The highest possible compression ratio. Snappy needs three bytes to encode a copy of 64 bytes, so valid data cannot expand by more than
+ * this factor.
+ */
 const growthMax = 24
 let uncompress: ReturnType<typeof snappyUncompressor> | undefined
 

@@ -1,4 +1,4 @@
-// Sends one sampled read, and keeps only a summary of its answer. Hundreds of whole answers would not fit into a small peer's memory.
+// Sends one sampled read request, and keeps only a summary of its response. Hundreds of complete responses would not fit into a small peer's memory.
 
 import type { Socket } from 'node:net'
 import { maybeParseJson } from '@instar/core'
@@ -8,74 +8,80 @@ import type { Visited } from '../driver.js'
 import { toPattern } from '../routes.js'
 import { digestPage, digestValue, digestXml, type Content } from './content.js'
 
-/** A release that runs on the copy. */
+/** A release that runs on the rehearsal's copy of the data, and receives the replayed requests. */
 export interface ReplayTarget {
   /** Connects to an endpoint in the rehearsal's network. Undefined if the release has no such endpoint. */
   readonly connect: (endpoint: string) => Promise<Socket> | undefined
-  /** The host of its translators, if a read may need one. */
+  /** The host process that runs the release's translators, if a request may need one. */
   readonly host?: Visited | undefined
 }
 
-/** A recent request that has succeeded. Its query and headers stay inside the object, because they hold live credentials. */
+/**
+ * A recent read request that has succeeded, sampled for a replay. Its query string and headers are not exposed, because they contain live
+ * credentials.
+ */
 export interface SampledRead {
   readonly route: string
-  /** The revision of the contract at which the request was answered. */
+  /** The revision of the contract at which the request was served. */
   readonly revision: number
-  /** Whether the peer has checked the caller's certificate or token. The response then does not show what a stranger may see. */
+  /** Whether the peer has verified the caller's certificate or token. If so, the response does not show what an anonymous caller may see. */
   readonly isAuthenticated?: boolean
   /** Whether another read has the same credentials. */
   hasSameCaller(other: SampledRead): boolean
-  /** Returns the same request as a stranger would send it. Undefined if it has no credentials. */
+  /** Returns the same request without its credentials, as an anonymous caller would send it. Returns undefined if it has none. */
   withoutCredentials(): SampledRead | undefined
   /** Returns the request without its cookies, or itself if it has none. Undefined if it has no `Authorization` header. */
   withAuthorizationOnly?(): SampledRead | undefined
   /** Returns the request with which a browser loads a link of this page. Undefined for a link to another site. */
   follow(link: string, base: string | undefined): SampledRead | undefined
-  /** Rejects if the release gives no answer before `signal` aborts. */
+  /** Sends the request to a release. Rejects if the release does not respond before `signal` aborts. */
   send(target: ReplayTarget, signal: AbortSignal): Promise<Answer>
 }
 
-/** The answer to a read. A gRPC status appears as the nearest HTTP status, and `body` is then the message. */
+/** The response to a replayed request. A gRPC status appears as the nearest HTTP status, and `body` is then the message. */
 export interface Answer {
   readonly status: number
   readonly contentType: string
-  /** Only the beginning of a very large body. */
+  /** The response body. A very large body is truncated. */
   readonly body: Buffer
   readonly isTranslated?: boolean
 }
 
-/** What a replay compares of an answer. */
+/** The properties of a response that a replay compares between two releases. */
 export interface Summary {
-  /** 0 if there was no answer. */
+  /** The HTTP status, or 0 if there was no response. */
   readonly status: number
   readonly elapsedMs: number
   readonly bytes: number
-  /** The types at each path of a JSON or gRPC answer, such as `.orders[].total`. The path of the whole answer is empty. */
+  /** The types at each path of a JSON or gRPC response, such as `.orders[].total`. The root value has the empty path. */
   readonly fields: ReadonlyMap<string, ReadonlySet<string>>
-  /** Absent if there was no answer, and for a script or stylesheet. */
+  /** Checksums of the response's text. Absent if there was no response, and for a script or stylesheet. */
   readonly content?: Content | undefined
-  /** The route of a script or stylesheet that the page names, and that the release does not serve. */
+  /** The route of a script or stylesheet that the page links to, but that the release does not serve. */
   readonly missingAsset?: string | undefined
-  /** Whether the answer is a page that ends in the middle of its content. */
+  /** Whether the response is an HTML page that ends in the middle of its content. */
   readonly breaksOff?: boolean
   readonly isTranslated?: boolean | undefined
 }
 
-/** Sends a read. It resolves with undefined if the release gives no answer in time. */
+/** Sends a sampled request. Resolves with undefined if the release does not respond in time. */
 export type Send = (read: SampledRead) => Promise<Answer | undefined>
 
 const fieldsMax = 300
 const depthMax = 8
 const assetsMax = 50
-/** A digest of more text would stall the peer's callers. */
+/** Only this many bytes of a text body are checksummed, because more would block the peer's event loop and delay its callers. */
 const digestedBytesMax = 128 * 1024
 
-/** Whether a read was answered with a status of 2xx. */
+/** Whether a response has a 2xx status. */
 export function isSuccess({ status }: { readonly status: number }): boolean {
   return status >= 200 && status < 300
 }
 
-/** Sends a read, and loads the scripts and stylesheets of its page. `served` has the links that need no second look, and gains some. */
+/**
+ * Sends a sampled request and summarises the response. For an HTML page, it also checks that the scripts and stylesheets load. `served`
+ * caches the links that need no recheck, and this function adds to it.
+ */
 export async function summarise(read: SampledRead, send: Send, served: Set<string>): Promise<Summary> {
   const begunMs = performance.now()
   const answer = await send(read)
@@ -84,7 +90,7 @@ export async function summarise(read: SampledRead, send: Send, served: Set<strin
   if (answer === undefined) return { status: 0, elapsedMs, bytes: 0, fields }
   const { status, body, isTranslated } = answer
   const value = parseContent(answer)
-  // WebDAV lists its results with a status for each.
+  // A WebDAV response (207) has one status per result. Treat it as a list that is empty unless some result has a 2xx status.
   const isWebDav = value === undefined && status === 207
   addFields(fields, isWebDav ? [...(/HTTP\/1\.\d 2/.exec(body.toString()) ?? [])] : value, '', 0)
   const content = digestAnswer(answer, value)
@@ -102,7 +108,10 @@ export async function summarise(read: SampledRead, send: Send, served: Set<strin
   }
 }
 
-/** Returns the content of a JSON or gRPC answer, or undefined for any other answer. Many servers do not label their JSON. */
+/**
+ * Parses the body of a JSON or gRPC response, and returns undefined for any other body. It tries JSON whatever the content type, because
+ * many servers do not declare it.
+ */
 export function parseContent({ contentType, body }: Answer): unknown {
   return contentType.startsWith('application/grpc') ? fromProtobuf(body, 0) : maybeParseJson(body.toString())
 }
@@ -124,12 +133,15 @@ function addFields(fields: Map<string, Set<string>>, value: unknown, path: strin
     entries.length > 0 && (depth >= depthMax || Math.max(fields.size, isList ? 0 : entries.length) >= fieldsMax)
   fields.set(path, (fields.get(path) ?? new Set<string>()).add(isCut ? 'unread' : type))
   if (isCut) return
-  // The keys of a map are data, and may be secret.
+  // Reduce each key to a pattern, because the keys of a map are data and may be secret.
   for (const [key, each] of entries)
     addFields(fields, each, isList ? `${path}[]` : `${path}.${toPattern(key.replace(/[./]/g, '_'))}`, depth + 1)
 }
 
-/** Reads a message without its schema. Field 2 becomes `f2`, with a list of its values. Undefined if the bytes are no message. */
+/**
+ * Decodes a protobuf message without its schema. Field 2 becomes `f2`, with a list of its values. Returns undefined if the bytes are not a
+ * valid message.
+ */
 function fromProtobuf(bytes: Uint8Array, depth: number): Record<string, unknown[]> | undefined {
   const message: Record<string, unknown[]> = {}
   const input = reader(bytes)
@@ -140,7 +152,7 @@ function fromProtobuf(bytes: Uint8Array, depth: number): Record<string, unknown[
       const inner = (tag & 7) === 2 ? input.bytes() : undefined
       if (inner === undefined) input.skipType(tag & 7)
       const encoded = Buffer.from(inner ?? bytes.subarray(begin, input.pos))
-      // Only some libraries write a field that has its default value.
+      // Skip a field that has its default value, because only some libraries write such fields.
       if (encoded.every(byte => byte === 0)) continue
       const isMessage = inner !== undefined && depth < depthMax && inner.some(byte => byte < 0x20)
       const value = (isMessage ? fromProtobuf(inner, depth + 1) : undefined) ?? encoded.toString('latin1')
@@ -148,7 +160,7 @@ function fromProtobuf(bytes: Uint8Array, depth: number): Record<string, unknown[
     }
     return message
   } catch {
-    // A text and a message have the same wire type.
+    // The bytes are not a message. They may be a string, which has the same wire type.
     return undefined
   }
 }
@@ -158,8 +170,9 @@ function isPage({ contentType }: Answer): boolean {
 }
 
 /**
- * A server that streams a template has sent status 200 before the template fails. Gitea then appends a whole error page. One open tag
- * proves nothing, because minifiers drop `</html>`, and authors forget a `</div>`.
+ * Whether a page has both an unclosed `<html>` and an unclosed `<div>`. This happens if a streamed template fails after the server has sent
+ * status 200. Gitea then appends a complete error page. One unclosed tag is not enough, because minifiers drop `</html>`, and authors
+ * forget a `</div>`.
  */
 function breaksOff(html: string): boolean {
   return ['html', 'div'].every(tag => html.split(`<${tag}`).length > html.split(`</${tag}`).length)
@@ -177,12 +190,15 @@ async function findMissingAsset(page: SampledRead, html: string, send: Send, ser
 }
 
 function isMissing(asset: Answer | undefined): boolean {
-  // A single-page application answers every unknown path with its page.
+  // An HTML page in place of the asset means that the asset is missing. A single-page application returns its page for every unknown path.
   if (asset !== undefined && isSuccess(asset)) return isPage(asset) && /^\s*</.test(asset.body.toString('utf8', 0, 100))
   return asset === undefined || (asset.status >= 400 && asset.status !== 401 && asset.status !== 429)
 }
 
-/** Keeps no list of open elements. The links need none, and that list can be slow enough to stall the peer. */
+/**
+ * An HTML parser that keeps no stack of open elements. Extracting links does not need that stack, and maintaining it can be slow enough to
+ * stall the peer.
+ */
 class FlatParser extends Parser {
   protected override isVoidElement(): boolean {
     return true

@@ -3,13 +3,13 @@
 
 import { crc32 } from 'node:zlib'
 
-/** The content of a response. */
+/** The checksums of a response's phrases, which are its lines of text or its JSON values. */
 export interface Content {
   /** The checksums of the first phrases. */
   readonly phrases: Int32Array
-  /** Whether the response may have further phrases. */
+  /** Whether the response may have more phrases than were checksummed. */
   readonly isCut: boolean
-  /** Set for HTML. A `shell` gets its content from its scripts, and a `login` page has a password field. */
+  /** The kind of an HTML page. A `shell` loads its content with scripts, and a `login` page has a password field. */
   readonly page?: 'plain' | 'scripted' | 'shell' | 'login'
   /** Set for HTML. Whether most texts of the page are links, as in a menu. */
   readonly isMostlyLinks?: boolean
@@ -17,20 +17,20 @@ export interface Content {
 
 const phrasesMax = 2000
 const depthMax = 16
-/** A page with a script and less text than this is a shell. */
+/** A page that has a script and fewer characters of text than this counts as a `shell`, which loads its content with scripts. */
 const shellCharactersMax = 40
 const layoutTags = new Set('title script style noscript template svg nav header footer aside button label'.split(' '))
 const emptyMountPoint = /\bid=["']?(app|root|__next|__nuxt)\b[^<>]{0,200}>\s*<\/|<app-root/
-/** Greetings, account links, placeholders and status words are no content. */
+/** Matches phrases that do not count as content: greetings, account links, placeholders and status words. */
 const stockPhrase =
   /^((hi|hello|welcome|loading|please wait|(logged|signed) in)\b.{0,20}|(log|sign) ?out|ok|up|pong|healthy|success)$/i
 
-/** Whether the phrase with this checksum contains a digit. */
+/** Whether the phrase with this checksum contains a digit. The lowest bit of the checksum stores that. */
 export function hasDigit(checksum: number): boolean {
   return (checksum & 1) === 1
 }
 
-/** Returns the content of a parsed JSON or gRPC response, or of a plain text. */
+/** Computes the phrase checksums of a parsed JSON or gRPC response, or of plain text. */
 export function digestValue(whole: unknown): Content {
   const phrases = new Set<number>()
   const visit = (value: unknown, key: string, depth: number): void => {
@@ -42,12 +42,12 @@ export function digestValue(whole: unknown): Content {
   return { phrases: Int32Array.from(phrases), isCut: phrases.size >= phrasesMax }
 }
 
-/** Returns the content of an XML document. */
+/** Computes the phrase checksums of the text in an XML document. */
 export function digestXml(xml: string): Content {
   return digestValue(xml.replace(/<(?!!\[CDATA)[^<>]*>/g, '\n'))
 }
 
-/** Returns the content of a page, without its navigation and its code. */
+/** Computes the phrase checksums of an HTML page, without its navigation and its scripts. */
 export function digestPage(html: string): Content {
   const { text, isMostlyLinks } = extractText(html)
   const content = { ...digestValue(text), isMostlyLinks }
@@ -66,7 +66,7 @@ function addPhrases(phrases: Set<number>, text: string, key: string): void {
   }
 }
 
-/** Returns one line for each text between two tags. This needs no tree, so its time is linear for any page. */
+/** Extracts a page's text, with one line for each text between two tags. It builds no tree, so it takes linear time for any page. */
 function extractText(html: string) {
   const lines: string[] = []
   let skippedTag: string | undefined

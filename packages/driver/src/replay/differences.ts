@@ -1,23 +1,26 @@
 // The rules of a replay (docs/concepts/health.md#the-replay). Good releases often drop a route or a field, or end all sessions. So those
-// differences are only named, and a release is caught only for what no author wants.
+// differences are only reported. A release fails the replay (is caught) only for differences that no author intends, such as server errors.
 
 import { differenceKinds, durationWords, isErrorStatus, type Difference, type DifferenceKind } from '@instar/core'
 import { isSuccess, type SampledRead, type Summary } from './answer.js'
 
-/** A read that the running release has answered well both times. */
+/** A sampled request to which the running release has responded successfully twice, with those responses. */
 export interface Baseline {
   readonly read: SampledRead
   readonly old: readonly Summary[]
-  /** The running release's answer to the same request without its credentials. */
+  /** The running release's response to the same request without its credentials. */
   readonly stranger?: Summary | undefined
-  /** Whether the read has an `Authorization` header, and needs no cookie beside it. A proxy's login leaves such a header too. */
+  /**
+   * Whether the request's `Authorization` header is accepted without any cookie. The header alone is not enough, because a login at a proxy
+   * also leaves such a header.
+   */
   readonly isAuthorized?: boolean
 }
 
-/** The same, with the answer of the new release. */
+/** The running release's responses to a sampled request, together with the new release's response. */
 export interface Compared extends Baseline {
   readonly next: Summary
-  /** Whether the new release gives the private content of this read to a stranger. */
+  /** Whether the new release gives the private content of this read to an anonymous caller. */
   readonly isExposed?: boolean
 }
 
@@ -36,7 +39,10 @@ const caughtKinds = new Set<DifferenceKind>([
   'mostRoutesGone'
 ])
 
-/** Returns the differences of a replay, the worst first. @param hasNewContract makes a translator's lost or retyped field count (R10) */
+/**
+ * Lists the differences between the two releases' responses in a replay, the worst first.
+ * @param hasNewContract if true, the release is also caught if a translator's response has lost a field or changed its type (R10)
+ */
 export function differencesOf(all: readonly Compared[], hasNewContract: boolean): Difference[] {
   const loggedOut = all.filter(each => isLoggedOut(each, all))
   const found = new Map<string, Difference>()
@@ -70,13 +76,13 @@ export function sortDifferences(differences: readonly Difference[]): Difference[
   return differences.toSorted((a, b) => rank(a) - rank(b))
 }
 
-/** Returns the worst way in which an answer differs from all the `old` ones, which have succeeded. */
+/** Returns the worst way in which a response differs from all the `old` responses, which were successful. */
 export function compare(old: readonly Summary[], next: Summary): Finding | undefined {
   const { status, missingAsset, elapsedMs } = next
   if (status === 0) return ['error', 'gets no answer']
   if (!isSuccess(next))
     return [isErrorStatus(status) ? 'error' : isGone(next) ? 'routeGone' : 'refused', `answers with status ${status}`]
-  // A page that has grown may have been cut by the replay's own limit.
+  // Report a truncated page only if it is also smaller than before. A page that has grown may have been cut by the replay's own size limit.
   if (next.breaksOff === true && old.every(each => each.breaksOff !== true && each.bytes > next.bytes))
     return ['error', 'answers with a page that breaks off']
   if (missingAsset !== undefined && old.every(each => each.missingAsset === undefined))
@@ -89,7 +95,7 @@ export function compare(old: readonly Summary[], next: Summary): Finding | undef
   return findChangedField(old, next)
 }
 
-/** Whether an answer asks for a login, or redirects the caller. */
+/** Whether a response demands a login (401 or 403), or redirects the caller. */
 export function isRefusal({ status }: Summary): boolean {
   return status === 401 || status === 403 || (status >= 300 && status < 400)
 }
@@ -99,7 +105,8 @@ function isGone({ status }: Summary): boolean {
 }
 
 function findLoss(old: readonly Summary[], next: Summary): Finding | undefined {
-  // A list inside an item is only a detail of that item. Go writes an empty list as null.
+  // Look for a list that has become empty, but ignore lists nested in the items of another list. Null counts as empty, because Go encodes
+  // an empty list that way.
   const emptied = commonPaths(old)
     .flatMap(path => /^([^[]*)\[\]$/.exec(path)?.[1] ?? [])
     .find(list => !next.fields.has(`${list}[]`) && ['list', 'null'].some(type => next.fields.get(list)?.has(type)))
@@ -134,18 +141,21 @@ function nameOf(path: string): string {
 }
 
 /**
- * Whether a read differs only because its caller has lost its session. Software then redirects, hides pages behind a 404, or shows its
- * login form with status 200. So this compares with what a stranger got before.
+ * Whether a response differs only because the caller has lost its session. Applications then redirect, return 404, or show a login form
+ * with status 200. So this function compares the response with what an anonymous caller got from the running release.
  */
 function isLoggedOut(compared: Compared, all: readonly Compared[]): boolean {
   if (!isPrivate(compared) || !looksLikeStranger(compared)) return false
   const own = all.filter(each => each.read.hasSameCaller(compared.read) && isPrivate(each))
   const isStillIn = own.some(each => isStillAccepted(each, each.next))
-  // Empty lists alone prove no logout, because lost data looks the same.
+  // Empty lists alone do not prove a logout, because data loss looks the same.
   return !isStillIn && own.some(each => looksLikeStranger(each) && compare(each.old, each.next)?.[0] !== 'emptyList')
 }
 
-/** Returns the refused reads, if the new release accepts no `Authorization` header. Unlike a session, a password must outlive an upgrade. */
+/**
+ * Returns the rejected requests if the new release no longer accepts any `Authorization` header. An upgrade may end sessions, but passwords
+ * must keep working.
+ */
 function findLockedOut(all: readonly Compared[], loggedOut: readonly Compared[]): Compared[] {
   const authorized = all.filter(each => each.isAuthorized === true)
   const refused = authorized.filter(
@@ -154,17 +164,17 @@ function findLockedOut(all: readonly Compared[], loggedOut: readonly Compared[])
   )
   const accepted = authorized.filter(each => isSuccess(each.next) && !refused.includes(each))
   if (accepted.length === 0) return refused
-  // Clients also send the header to public routes, which ignore it. Beside those, only a 401 shows that the credentials are the cause.
+  // Clients also send the header to public routes, which ignore it. If only such routes succeed, report a lock-out only if some request gets a 401.
   const arePublic = accepted.every(each => !isPrivate(each) && each.stranger?.bytes === each.old[0]?.bytes)
   return arePublic && refused.some(each => each.next.status === 401) ? refused : []
 }
 
-/** Whether a release accepts the credentials of a read, to judge by this later answer. */
+/** Whether a later response shows that the release still accepts the request's credentials. */
 export function isStillAccepted({ old }: Baseline, later: Summary): boolean {
   return isSuccess(later) && findLoss(old, later) === undefined
 }
 
-/** Whether the running release gives a stranger much less than this caller. */
+/** Whether the running release rejects an anonymous caller for this request, or returns much less data to it. */
 export function isPrivate({ old, stranger }: Baseline): boolean {
   return stranger !== undefined && (!isSuccess(stranger) || findLoss(old, stranger) !== undefined)
 }
@@ -172,6 +182,6 @@ export function isPrivate({ old, stranger }: Baseline): boolean {
 function looksLikeStranger({ stranger, next }: Compared): boolean {
   if (isRefusal(next)) return true
   if (next.status !== stranger?.status) return false
-  // A class refuses a stranger with `Failed`, which has the status 422.
+  // A class rejects an anonymous caller with `Failed`, which has the status 422.
   return isSuccess(next) ? findLoss([stranger], next) === undefined : isGone(next) || next.status === 422
 }

@@ -1,19 +1,23 @@
-// Decides whether the new release shows private content to a stranger. A status proves nothing here: a good release may replace its
-// redirect with a login page, or serve its empty shell to all callers. So the stranger must get the very phrases that were private.
+// Decides whether the new release shows private content to an anonymous caller. The status is not enough: a good release may replace a
+// redirect with a login page, or serve its empty application shell to all callers. So content counts as exposed only if the anonymous
+// caller gets the same phrases that were private before.
 
 import { isSuccess, type Summary } from './answer.js'
 import { hasDigit } from './content.js'
 import { isPrivate, type Baseline } from './differences.js'
 
-/** The phrases of one read that the running release gave to its caller both times, and to no stranger on any route. */
+/**
+ * The private phrases of one request. The running release returned them to the original caller both times, and never to an anonymous caller
+ * on any route.
+ */
 export interface PrivateContent {
   readonly baseline: Baseline
   readonly phrases: readonly number[]
-  /** The phrases that are not part of the site's layout. */
+  /** The private phrases that belong to this page, and not to the layout that all pages of the site share. */
   readonly own: readonly number[]
 }
 
-/** These routes belong to an application's shell or to its monitoring, and good releases open them. */
+/** Matches routes of an application's shell or its monitoring. They never count as private, because good releases may make them public. */
 const harmlessRoute = /\/(locales?|i18n|lang)\/|\/(manifest\.json|robots\.txt|version|healthz?|ping)$|\.webmanifest$/
 
 /** Returns the private content of each read that has some. */
@@ -25,7 +29,7 @@ export function findPrivateContent(baselines: readonly Baseline[]): PrivateConte
   }
   const found = baselines.filter(mayBePrivate).flatMap(baseline => {
     const phrases = intersect(baseline.old.map(each => each.content?.phrases ?? [])).filter(each => !open.has(each))
-    // On a public page, a time or a counter can differ from the stranger's by chance.
+    // If the page looks public, require a private phrase without digits. A time or a counter can differ from the anonymous response by chance.
     return phrases.some(each => !hasDigit(each)) || (phrases.length > 0 && isPrivate(baseline))
       ? { baseline, phrases }
       : []
@@ -36,18 +40,19 @@ export function findPrivateContent(baselines: readonly Baseline[]): PrivateConte
   return found.flatMap(({ baseline, phrases }) => {
     const own = phrases.filter(each => !layout.has(each))
     if (own.length > 0) return { baseline, phrases, own }
-    // A single-page application serves the same shell on all of its routes.
+    // This page has only the shared layout. If it has scripts, skip it, because a single-page application serves the same shell on all routes.
     return pageOf(baseline) === 'scripted' ? [] : { baseline, phrases, own: phrases }
   })
 }
 
-/** Whether the new release's response to a stranger has this private content. */
+/** Whether the new release's response to an anonymous caller contains this private content. */
 export function isExposed({ baseline, phrases, own }: PrivateContent, stranger: Summary): boolean {
   const { content } = stranger
   if (!isSuccess(stranger) || content === undefined || content.page === 'login') return false
   const shown = new Set(content.phrases)
   const shareShown = (list: readonly number[]): number => list.filter(each => shown.has(each)).length / list.length
-  // If no other page has revealed the layout, the links may be a menu, and one missing phrase the whole content.
+  // Require all phrases if the page is mostly links and its layout is unknown. The links may be a public menu, and a single missing phrase
+  // may be all the private content.
   const isLayoutUnknown = baseline.old[0]?.content?.isMostlyLinks === true && own.length === phrases.length
   return shareShown(own) >= (isLayoutUnknown ? 1 : 0.9) && shareShown(phrases) > 0.5
 }
@@ -55,7 +60,7 @@ export function isExposed({ baseline, phrases, own }: PrivateContent, stranger: 
 function mayBePrivate(baseline: Baseline): boolean {
   const { read, stranger } = baseline
   if (stranger?.content === undefined || stranger.content.isCut) return false
-  // An error or a rate limit does not show what a stranger may see.
+  // An error or a rate limit does not show what an anonymous caller may see.
   if (stranger.status >= 500 || stranger.status === 429) return false
   return pageOf(baseline) !== 'shell' && !harmlessRoute.test(read.route)
 }

@@ -1,12 +1,12 @@
-// Sends the peer's recent reads to two releases on the rehearsal's copy, one after the other:
+// Replays the peer's recent read requests against two releases, sequentially, on the rehearsal's copy of the data:
 //
-// 1. The running release answers each read twice, which shows what varies by itself, and once without its credentials.
-// 2. After the migration, the new release answers the reads that went well both times.
-// 3. Ten seconds later, it answers those again that differed, because many programs still load their data when they are ready.
-// 4. It answers the reads with private content without their credentials.
-// 5. If it has locked callers out, the running release answers them once more, because their tokens may have expired meanwhile.
+// 1. The running release gets each request twice, which shows what varies between runs, and once without its credentials.
+// 2. After the migration, the new release gets the requests that succeeded both times.
+// 3. Ten seconds later, the requests whose responses differed are retried, because many programs report ready while they still load data.
+// 4. The new release gets the requests with private content, without their credentials.
+// 5. If it has locked callers out, the running release gets their requests once more, because their tokens may have expired meanwhile.
 //
-// Each pass has a time limit, so that all of them together take about a minute. A read for which a pass has no time counts for nothing.
+// Each pass has a time limit, so that all passes together take about a minute. A request that does not fit into a pass is ignored.
 
 import { setTimeout as delay } from 'node:timers/promises'
 import type { LeftOutCause, Replay } from '@instar/core'
@@ -26,28 +26,31 @@ import { findPrivateContent, isExposed, type PrivateContent } from './private-co
 /** The time limits of a replay, and the signal that ends it. */
 export interface Pace {
   readonly signal: AbortSignal
-  /** The limit of one pass over the reads. */
+  /** The time limit of one pass over all sampled requests. */
   readonly passMs: number
-  /** A read hangs if the running release needs longer than this. */
+  /** A request counts as hanging if the running release takes longer than this to respond. */
   readonly hangMs: number
-  /** The next read begins after this time at the latest, so that long polls do not use up a pass. */
+  /** The longest wait for a response before the next request is sent, so that long polls do not use up a pass. */
   readonly headStartMs: number
-  /** How long a difference must last. */
+  /** The delay before a request with a differing response is retried. Only a difference that persists counts. */
   readonly settleMs: number
 }
 
 export const defaultPace = { passMs: 7000, hangMs: 3000, headStartMs: 250, settleMs: 10_000 }
 
-/** Starts the running release on the copy for the time of `work`. With `isFresh`, it first makes a new copy. */
+/** Runs the currently deployed release on the rehearsal's copy of the data while `work` runs. With `isFresh`, it first makes a new copy. */
 type WithRunning = <T>(work: (target: ReplayTarget) => Promise<T>, isFresh: boolean) => Promise<T>
 
-/** Gets each read that the running release does not answer well, with the cause. A later call for the same read corrects the cause. */
+/** Called with the cause for each request that does not succeed at the running release. A later call for the same request overrides the cause. */
 type OnLeftOut = (read: SampledRead, cause: LeftOutCause) => void
 
 const attemptsMax = 3
 const leftOutRoutesMax = 10
 
-/** Learns how the running release answers. If a read has blocked the program or ended a session, this starts over without that read. */
+/**
+ * Records the running release's responses to the sampled requests. If a request has blocked the program or ended a session, it starts over
+ * without that request.
+ */
 export async function learnBaseline(
   sample: readonly SampledRead[],
   withRunning: WithRunning,
@@ -74,7 +77,7 @@ async function askRunning(reads: readonly SampledRead[], target: ReplayTarget, p
   const wentWell = (answers: ReadonlyMap<SampledRead, Summary>) =>
     reads.filter(read => isSuccess(answers.get(read) ?? { status: 0 }))
   const first = await runPass(reads, pace, ask)
-  // A server with one thread answers nothing else while a read hangs.
+  // Check whether a hanging request has blocked the whole server. A single-threaded server responds to nothing else while a request hangs.
   const hung = reads.find(read => first.get(read)?.status === 0)
   const other = wentWell(first)[0] ?? reads.find(read => read.route !== hung?.route)
   if (
@@ -87,7 +90,7 @@ async function askRunning(reads: readonly SampledRead[], target: ReplayTarget, p
   for (const [read, answer] of [...first, ...second])
     if (!isSuccess(answer)) onLeftOut?.(read, isRefusal(answer) ? 'refused' : answer.status === 0 ? 'hangs' : 'fails')
   const strangers = await runPass(wentWell(second), pace, (read, signal) => ask(read.withoutCredentials(), signal))
-  // Without the stranger's answer, a logout could look like lost data.
+  // Keep a request with credentials only if its anonymous response is known. Without that response, a logout could look like data loss.
   const known = wentWell(second).filter(read => strangers.has(read) || read.withoutCredentials() === undefined)
   const withoutCookies = await runPass(known, pace, async (read, signal) => {
     const bare = read.withAuthorizationOnly?.()
@@ -101,7 +104,10 @@ async function askRunning(reads: readonly SampledRead[], target: ReplayTarget, p
   return { baselines, harmful: suspectedLogouts(wentWell(first), second) }
 }
 
-/** A session that only the second pass has lost was ended by the last read that needed it, or by a later read of the same caller. */
+/**
+ * Finds the requests that may have logged their caller out, if a session worked in the first pass but not in the second. The cause is the
+ * last request that needed the session, or a later request of the same caller.
+ */
 function suspectedLogouts(reads: readonly SampledRead[], second: ReadonlyMap<SampledRead, Summary>): SampledRead[] {
   const lost = [...second].flatMap(([read, answer]) => (isRefusal(answer) ? read : []))
   return lost.flatMap(read => {
@@ -111,7 +117,7 @@ function suspectedLogouts(reads: readonly SampledRead[], second: ReadonlyMap<Sam
   })
 }
 
-/** Sends the reads to the new release, and returns the differences that last. */
+/** Sends the sampled requests to the new release, and returns the differences that persist on a retry. */
 export async function replayReads(
   baselines: readonly Baseline[],
   target: ReplayTarget,
@@ -121,14 +127,14 @@ export async function replayReads(
   const served = new Set<string>()
   const ask = async (baseline: Baseline, signal: AbortSignal): Promise<Compared> => {
     const slowMs = 10 * Math.min(...baseline.old.map(each => each.elapsedMs))
-    // A longer wait would not fit into a pass.
+    // Cap the timeout at twice `hangMs`, because a longer wait would not fit into a pass.
     const timeoutMs = Math.min(2 * pace.hangMs, Math.max(pace.hangMs, slowMs))
     return { ...baseline, next: await summarise(baseline.read, senderOf(target, timeoutMs, signal), served) }
   }
   const first = [...(await runPass(baselines, pace, ask)).values()]
   const differing = first.filter(each => compare(each.old, each.next) !== undefined)
   if (differing.length > 0) await delay(pace.settleMs, undefined, { signal: pace.signal })
-  // The reads now go strictly one by one. A slow one gets a second try, as it had at the running release, because of caches.
+  // Retry the differing requests strictly sequentially. A slow request gets a second attempt with warm caches, as it had at the running release.
   const again = await runPass(differing, { ...pace, headStartMs: pace.passMs }, async (each, signal) => {
     const compared = await ask(each, signal)
     return compare(each.old, compared.next)?.[0] === 'slow' ? ask(each, signal) : compared
@@ -141,7 +147,10 @@ export async function replayReads(
   return { reads: compared.length, routes, differences: differencesOf(judged, hasNewContract) }
 }
 
-/** Returns the reads whose private content a stranger gets twice. This comes last, because a program may ban a caller after refusals. */
+/**
+ * Returns the requests whose private content the new release shows to an anonymous caller in two attempts. This runs last, because a
+ * program may ban a caller after rejected requests.
+ */
 async function findExposed(baselines: readonly Baseline[], target: ReplayTarget, pace: Pace, served: Set<string>) {
   const ask = async (content: PrivateContent, signal: AbortSignal) => {
     const read = content.baseline.read.withoutCredentials()
@@ -153,7 +162,10 @@ async function findExposed(baselines: readonly Baseline[], target: ReplayTarget,
   return [...(await runPass([...first.keys()], pace, ask)).values()]
 }
 
-/** Turns a lock-out into a logout if the running release now refuses those callers too. Call it after the new release has stopped. */
+/**
+ * Reclassifies a lock-out as a harmless logout if the running release now rejects those callers too, which means that their tokens have
+ * expired. Call it after the new release has stopped.
+ */
 export async function excuseExpiredTokens(
   replay: Replay,
   baselines: readonly Baseline[],
@@ -182,7 +194,10 @@ export async function excuseExpiredTokens(
   return { ...replay, differences: sortDifferences(replay.differences.map(each => (each === lockOut ? logout : each))) }
 }
 
-/** Adds the sampled routes of which no read was compared. A read without one of the `causes` came too late in a pass. */
+/**
+ * Adds to a replay's result the sampled routes for which no request was compared, grouped by cause. A request without an entry in `causes`
+ * did not fit into a pass's time limit.
+ */
 export function withLeftOut(
   replay: Replay,
   sample: readonly SampledRead[],
@@ -196,12 +211,12 @@ export function withLeftOut(
   return leftOut.length === 0 ? replay : { ...replay, leftOut }
 }
 
-/** Returns the result of a replay that has compared nothing. */
+/** Creates the result of a replay that was skipped. `skipped` is the reason. */
 export function skippedReplay(skipped: string): Replay {
   return { reads: 0, differences: [], skipped }
 }
 
-/** Runs `ask` for the items in their order, and returns the results that came within the time of a pass. @throws the reason of the signal */
+/** Runs `ask` for each item in order, and returns the results that arrive within the time limit of one pass. @throws the reason of the signal */
 export async function runPass<Item, Result>(
   items: readonly Item[],
   pace: Pace,
@@ -224,7 +239,7 @@ export async function runPass<Item, Result>(
   return results
 }
 
-/** Returns a function that gives each read `timeoutMs`. It drops the error of a read, because that could quote the request. */
+/** Returns a function that sends a request to the target with a timeout. It discards errors, because their messages could quote the request. */
 export function senderOf(target: ReplayTarget, timeoutMs: number, signal: AbortSignal): Send {
   return read => within(timeoutMs, signal, limited => read.send(target, limited)).catch(() => undefined)
 }

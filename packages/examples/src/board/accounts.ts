@@ -5,7 +5,7 @@ import { Failed, type ObjectContext } from '@instar/simulator-runtime'
 const sessionMs = 7 * 24 * 3600 * 1000
 const deriveKey = promisify<string, string, number, Buffer>(scrypt)
 
-/** A login with a password and a cookie. Accounts and sessions stay at one peer. */
+/** User accounts with password login and session cookies. Accounts and sessions are stored at one peer, and are not replicated. */
 export class Accounts {
   protected readonly ctx: ObjectContext
 
@@ -34,7 +34,10 @@ export class Accounts {
     this.#setCookie('', 0)
   }
 
-  /** Returns the caller's name, or null. A watched query that reads `ctx.now()` runs again, so an open page is logged out on time. */
+  /**
+   * Returns the logged-in caller's name, or null. Instar reruns a watched query that reads `ctx.now()`, so an open page is logged out when
+   * its session expires.
+   */
   protected async findUser(): Promise<string | null> {
     const session = await this.#sessions().get(hash('sha256', this.#getCookie()))
     return session !== undefined && this.ctx.now() < session.endMs ? session.name : null
@@ -59,7 +62,7 @@ export class Accounts {
     this.ctx.setHeader('Set-Cookie', `${this.#cookieName()}=${value}; ${attributes}`)
   }
 
-  /** Cookies ignore ports, so two peers on one host need different names. */
+  /** Returns a cookie name that is unique to this peer. Browsers ignore the port for cookies, so two peers on one host need different names. */
   #cookieName(): string {
     return `session-${this.ctx.id.slice(-8)}`
   }

@@ -2,7 +2,7 @@ import { Failed, timerCaller } from '@instar/simulator-runtime'
 import { Accounts } from './accounts.ts'
 import type { BoardContract, Edit, Row } from './contract.ts'
 
-/** A list of tasks. Each peer has a whole copy, and sends its edits to the other peers. */
+/** A list of tasks. Each peer has a complete copy, and sends its edits to the other peers. */
 export abstract class Board<Task> extends Accounts {
   protected abstract readonly contract: BoardContract<Task>
 
@@ -14,7 +14,7 @@ export abstract class Board<Task> extends Accounts {
   }
 
   async add(task: Task): Promise<string> {
-    // The state is ordered by key, so the oldest task comes first.
+    // The id begins with the time. The state is sorted by key, so the oldest task comes first.
     const id = `${this.ctx.now()}-${this.ctx.randomUUID()}`
     await this.update(id, task)
     return id
@@ -44,7 +44,7 @@ export abstract class Board<Task> extends Accounts {
     }
   }
 
-  /** Returns all edits. As a command, it waits for a running `update`, which may not know the new member yet. */
+  /** Returns all edits, for a new member. It is a command so that it waits for a running `update`, which may not send its edit to that member. */
   dump(): Promise<Array<Edit<Task>>> {
     this.#assertPeer()
     return this.#edits().values().all()
@@ -59,7 +59,7 @@ export abstract class Board<Task> extends Accounts {
     if (results.some(({ status }) => status === 'rejected')) throw new Failed('A peer has not sent its tasks yet.')
   }
 
-  /** A browser can reach every method of the contract. */
+  /** Refuses callers that are not peers. The check is needed because a browser can call every method of the contract. */
   #assertPeer(): void {
     const allowed = [timerCaller, this.ctx.id, ...this.#otherPeers()]
     if (!allowed.includes(this.ctx.caller)) throw new Failed('Only peers may call this method.')

@@ -6,7 +6,10 @@ const id = z.string().min(1).max(60)
 const name = z.string().min(1).max(30)
 const password = z.string().min(8).max(200)
 
-/** Returns the type of a task's latest edit, which peers store and exchange. A removed task stays as `null`, so that it cannot return. */
+/**
+ * Returns the type of a task's latest edit, which peers store and exchange. A removed task stays as `null`, so that an older edit cannot
+ * bring it back.
+ */
 export function createEditType<Task>(task: z.ZodType<Task, Task>) {
   return z.object({ id, task: task.nullable(), editor: name, timeMs: z.number(), peer: z.string() })
 }

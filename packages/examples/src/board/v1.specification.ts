@@ -1,4 +1,4 @@
-// `instar upgrade check` begins each history with these calls, and keeps their cookie.
+// `instar upgrade check` begins each random sequence of calls with the `opening` calls, and reuses their login cookie.
 import { defineCalls } from '@instar/check'
 import { contract } from './v1/contract.ts'
 

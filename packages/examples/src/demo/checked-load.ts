@@ -3,7 +3,7 @@ import { setTimeout as pause } from 'node:timers/promises'
 import { CallError, messageOf } from '@instar/core'
 import { ringIsChanging } from '../store/replica.js'
 
-/** One way to call the store. Each call may go to another peer. */
+/** A client of the example store, such as one that calls version 1 or the gateway. Each call may go to a different peer. */
 export interface StoreClient {
   readonly name: string
   /** Returns all values of a key. More than one value is a conflict. */
@@ -12,10 +12,10 @@ export interface StoreClient {
   write(key: string, value: string): Promise<void>
 }
 
-/** What one client has seen so far. */
+/** The numbers of successful and retried calls of one client. */
 export interface CallCounts {
   answered: number
-  /** Calls that the client has made again, because a peer was switching or down, or the ring was changing. */
+  /** The number of retries, which happen while a peer is switching versions or is down, or while the ring is changing. */
   repeated: number
 }
 
@@ -23,7 +23,10 @@ export interface CallCounts {
 const pauseMs = 60
 const repeatForMs = 90_000
 
-/** Edits pages through several clients, and checks every answer. Calls for one key never overlap, so exactly one answer is right. */
+/**
+ * A workload that edits pages through several clients, and verifies every response. Calls for one key never overlap, so exactly one
+ * response is correct.
+ */
 export class CheckedLoad {
   /** The last acknowledged value of each key. */
   readonly expected = new Map<string, string>()
@@ -34,7 +37,7 @@ export class CheckedLoad {
   readonly #running = new Map<StoreClient, { readonly stop: AbortController; readonly ended: Promise<void> }>()
   #edits = 0
 
-  /** @param onError runs when a started client gets a wrong answer or an error. That client then stops */
+  /** Creates the workload without starting it. @param onError runs when a started client gets a wrong response or an error. That client then stops */
   constructor(pages: ReadonlyMap<string, string>, onError: (error: Error) => void) {
     this.#pages = pages
     this.#idleKeys = [...pages.keys()]
@@ -46,7 +49,7 @@ export class CheckedLoad {
     await Promise.all([...this.#pages].map(([key, text]) => this.#write(client, key, text)))
   }
 
-  /** Reads every page. Stop all clients first. @throws Error if an answer is wrong */
+  /** Reads and verifies every page. Stop all clients first. @throws Error if a response is wrong */
   async readAll(client: StoreClient): Promise<void> {
     await Promise.all([...this.#pages.keys()].map(key => this.#read(client, key)))
   }
@@ -59,7 +62,7 @@ export class CheckedLoad {
     }
   }
 
-  /** Stops all clients, and waits for their last answers. */
+  /** Stops all clients, and waits for their last responses. */
   async stop(): Promise<void> {
     const running = [...this.#running.values()]
     this.#running.clear()
@@ -108,11 +111,14 @@ export class CheckedLoad {
   }
 }
 
-/** Instar does not repeat an interrupted flow. The methods of this store can safely run twice, so its clients do. */
+/**
+ * Whether a failed call should be retried. Instar does not retry an interrupted flow (a method with several steps). The methods of this
+ * store are idempotent, so its clients retry them.
+ */
 function isWorthRepeating(error: unknown): boolean {
   if (!(error instanceof CallError)) return false
   const interrupted = /^(AnswerTooOld|DeadlineExceeded|NotYet|Unreachable|Upgrading)$/
-  // A flow reports the error of its own call to a store as `Failed`.
+  // If a flow's own call to a store fails, the flow reports `Failed`. The original error code is then in the message.
   const code = /failed with (\w+)/.exec(error.message)?.[1] ?? error.code
   return interrupted.test(code) || error.message.includes(ringIsChanging)
 }

@@ -71,7 +71,7 @@ function parseOptions() {
   }
 }
 
-/** Returns a signal that aborts at the first Ctrl-C. The second one ends the process. */
+/** Returns a signal that aborts at the first Ctrl-C. A second Ctrl-C exits the process at once. */
 function watchSignals(screen: Screen): AbortSignal {
   const interrupt = new AbortController()
   for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) {

@@ -4,7 +4,7 @@ import { storeModule, type StoreNetwork } from './store-network.js'
 
 type Log = (line: string) => void
 
-/** Starts a gateway and five stores, and fills them. The store `dan` will be killed in its switch to version 2. */
+/** Starts a gateway and five stores, and fills them with pages. The store `dan` is set up to be killed during its switch to version 2. */
 export async function startService(service: StoreNetwork, log: Log): Promise<void> {
   const { load, signal } = service
   await service.start({ ada: {}, ben: {}, cleo: {}, dan: { faults: 'kill-all:before:running@2' }, eve: {} })
@@ -14,7 +14,7 @@ export async function startService(service: StoreNetwork, log: Log): Promise<voi
   log('clients edit these pages from now on, and check every answer')
 }
 
-/** Upgrades the stores to version vectors. @param meanwhile runs while the killed store is down */
+/** Upgrades the stores to version 2, which uses version vectors. @param meanwhile runs while the killed store is down */
 export async function upgradeStores(service: StoreNetwork, log: Log, meanwhile?: () => Promise<void>): Promise<void> {
   const { network, gateway, stores, statuses, load } = service
   await network.upgrade(gateway, {
@@ -37,14 +37,14 @@ export async function upgradeStores(service: StoreNetwork, log: Log, meanwhile?:
   log('all stores have committed version 2; the gateway still calls version 1')
 }
 
-/** A release that has stopped at one store. */
+/** The outcome of a bad release: the one store that tried it and rolled back, and the reason. */
 export interface StoppedRelease {
   readonly peer: LocalPeer
   readonly reason: string
 }
 
 /**
- * Releases a bad patch in the default waves, and waits until it has stopped. The load must be running.
+ * Releases a bad patch in the default waves, and waits until its roll-out has stopped. The clients' workload must be running.
  *
  * @throws Error unless exactly one store has tried the patch, and has rolled back
  */
@@ -63,7 +63,7 @@ export async function releaseBadPatch(service: StoreNetwork, module: string): Pr
   return { peer, reason: progressIn(statuses.get(peer))?.reason ?? '' }
 }
 
-/** Runs the whole demo, and returns its summary. The peers keep running. @throws Error if an answer is wrong, or a step takes too long */
+/** Runs the whole demo, and returns its summary. The peers keep running. @throws Error if a response is wrong, or a step takes too long */
 export async function runScenario(service: StoreNetwork, log: Log): Promise<readonly string[]> {
   const { load } = service
   await startService(service, log)
@@ -72,7 +72,7 @@ export async function runScenario(service: StoreNetwork, log: Log): Promise<read
     log('fay joins as a sixth store, and gets its share of the pages')
   })
 
-  // Only writes of version 2 run the bad code, so a second new client takes the place of the old one.
+  // Only writes through version 2's contract run the faulty code. So replace the client of version 1 with a second client of version 2.
   await load.stop()
   load.start(await service.gatewayClient(), await service.newClient(), await service.newClient())
   log('version 3 is a bad patch: it loses third copies, which no client notices')

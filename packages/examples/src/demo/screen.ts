@@ -96,7 +96,7 @@ export class Screen {
   }
 }
 
-/** Joins cells to a line that the terminal does not wrap. */
+/** Joins table cells into one line, and truncates it so that the terminal does not wrap it. */
 function row(...cells: readonly string[]): string {
   const line = cells.map(cell => cell.padEnd(9)).join('')
   return line.replaceAll('\n', ' ').slice(0, process.stdout.columns - 1)

@@ -9,9 +9,9 @@ import { causalStore, gateway, store, type Vector } from '../store/contracts.js'
 import { Ring } from '../store/ring.js'
 import { CheckedLoad, type StoreClient } from './checked-load.js'
 
-/** The time limit for each step. It is generous, because it only ends a run that hangs. */
+/** The timeout for each step of the demo. It is generous, because its only purpose is to end a run that hangs. */
 const stepTimeoutMs = 120_000
-/** After this time, a client tries another peer. */
+/** The deadline of one call. After it, the client retries at another peer. */
 const deadlineMs = 5000
 
 /** Returns the path of a module of the example. */
@@ -22,14 +22,14 @@ export function storeModule(name: string): string {
 /** The modules of version 1. */
 export const storeClasses = [storeModule('gateway'), storeModule('store')]
 
-/** The example store on real peers, with clients that check every answer. The demo and the tests both use it. */
+/** The example store on real peers, with clients that check every response. The demo and the tests both use it. */
 export class StoreNetwork {
   readonly network: LocalNetwork
   readonly gateway: LocalPeer
   /** The members of the ring, whether they run or not. */
   readonly stores: LocalPeer[] = []
   readonly load: CheckedLoad
-  /** Aborts at the first wrong answer, and with the signal of the constructor. */
+  /** Aborts at the first wrong response, or when the signal passed to the constructor aborts. */
   readonly signal: AbortSignal
   /** The latest status of each running peer. */
   readonly statuses = new Map<LocalPeer, PeerStatus>()
@@ -38,7 +38,10 @@ export class StoreNetwork {
   readonly #failed = new AbortController()
   #client: Promise<Client> | undefined
 
-  /** @param network a network of {@link storeClasses} without peers. The caller stops it */
+  /**
+   * Adds the gateway peer to the network, without starting it.
+   * @param network a network of {@link storeClasses} without peers. The caller stops it
+   */
   constructor(network: LocalNetwork, signal: AbortSignal) {
     this.network = network
     this.signal = AbortSignal.any([signal, this.#failed.signal])
@@ -69,7 +72,7 @@ export class StoreNetwork {
     await this.until(`${peer.name} serves calls`, () => this.statuses.get(peer)?.served !== undefined)
   }
 
-  /** Returns a client that calls the gateway at a version. */
+  /** Returns a client that calls the given version of the gateway. */
   async gatewayClient(version = 1): Promise<StoreClient> {
     const stub = (await this.#connect()).object(gateway, this.gateway.id, { version, deadlineMs })
     return { name: 'through the gateway', read: async key => listOf(await stub.get(key)), write: stub.put }
@@ -102,7 +105,7 @@ export class StoreNetwork {
     }
   }
 
-  /** Stops the load, and waits until each key lies at its three owners with its last value, and nowhere else. */
+  /** Stops the workload, and waits until each key is stored with its last value at its three owners, and nowhere else. */
   async untilThreeCopies(version = 2): Promise<void> {
     await unlessAborted(this.load.stop(), this.signal)
     const client = await this.#connect()
@@ -125,7 +128,10 @@ export class StoreNetwork {
     return this.until(what, () => [...this.statuses.values()].every(condition))
   }
 
-  /** Waits until a condition returns true without throwing. @throws Error after a wrong answer, or with all peers' reasons after a timeout */
+  /**
+   * Waits until a condition returns true without throwing.
+   * @throws Error if a client gets a wrong response, or after a timeout, with the status of each peer
+   */
   async until(what: string, condition: () => boolean | Promise<boolean>): Promise<void> {
     let lastError: string[] = []
     const endMs = performance.now() + stepTimeoutMs
@@ -169,7 +175,10 @@ export class StoreNetwork {
   }
 }
 
-/** Returns the pages of Instar's documentation by their paths. The generated reference has pages that are too large for a value. */
+/**
+ * Returns the pages of Instar's documentation, keyed by path. It skips the generated reference, because some of its pages exceed the
+ * store's size limit for a value.
+ */
 function readDocs(): Map<string, string> {
   const cwd = join(import.meta.dirname, '../../../../docs')
   const paths = globSync('**/*.md', { cwd }).filter(path => !path.startsWith('reference'))

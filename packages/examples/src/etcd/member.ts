@@ -1,6 +1,6 @@
 import { defineContract, get, json, post } from '@instar/simulator-runtime'
 
-/** The key and the value are in base64. */
+/** A key-value pair in etcd's JSON API. The key and the value are in base64. */
 export interface Entry {
   key: string
   value: string

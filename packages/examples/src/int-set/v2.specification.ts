@@ -48,7 +48,7 @@ export const init: Init = {
 }
 
 /**
- * Specifies which calls a direct simulation object may refuse. Such an object does not see calls to the other version, so it cannot answer
+ * Specifies which calls a direct simulation object may refuse. Such an object does not see calls to the other version, so it cannot serve
  * every call correctly.
  */
 export default defineSpecification(upgrade, {

@@ -45,7 +45,7 @@ export class ColorSet implements ObjectOf<typeof colorSet> {
  * only blue elements (R8) and needs no state.
  *
  * To see why, suppose that it stored red for an element x. If a version 1 client deletes x and inserts x again, x must be blue (steps A3
- * and A4 of the reference example). But this object would miss those calls and still answer red (R7). Refusing `getColor` would not help,
+ * and A4 of the reference example). But this object would miss those calls and still return red (R7). Refusing `getColor` would not help,
  * because the upgrade would copy the wrong colour to the new object (R10).
  */
 class FutureColorSet implements ObjectOf<typeof colorSet> {

@@ -99,7 +99,7 @@ const v2 = callsOf(typedKeyValue)
 
 /**
  * Serves version 2 until the upgrade. Version 1 supports only non-expiring strings, and treats a key with any other value as missing: `get`
- * returns null, `delete` does nothing, and `put` replaces the value. As a result, version 1 can answer every call, and its answers do not
+ * returns null, `delete` does nothing, and `put` replaces the value. As a result, version 1 can serve every call, and its results do not
  * depend on the clock.
  */
 class FutureTypedKeyValue extends TypedKeyValue {

@@ -4,7 +4,7 @@ import { causalStore, gateway } from './contracts.ts'
 import { Gateway } from './gateway.ts'
 import { toSibling } from './siblings.ts'
 
-/** A patch that moves the gateways to version 2 of the stores. Their own clients notice nothing. */
+/** A patch that makes the gateways call version 2 of the stores. The gateways' own clients see no change. */
 class CausalGateway extends Gateway {
   override put(key: string, value: string): Promise<void> {
     return replicate(this.ctx, key, toSibling({ value, time: this.ctx.now() }))

@@ -6,13 +6,13 @@ import type { Ring } from './ring.ts'
 import { survivors, toSibling, vectorOf } from './siblings.ts'
 import { Store } from './store.ts'
 
-/** Sends a write to its three owners, and returns when two have it. */
+/** Sends a write to the three stores that own the key, and returns when two of them have stored it. */
 export async function replicate(ctx: ObjectContext, key: string, write: Sibling): Promise<void> {
   const ring = ringOf(ctx, causalStore)
   await majority(ring.ownersOf(key).map(id => ctx.peer(id, causalStore).merge(ring.id, key, [write])))
 }
 
-/** Returns all conflicting values with the latest first, and the vector for a write that replaces them. */
+/** Returns all conflicting values of a key, latest first. It also returns the version vector that a write must pass to replace them. */
 export async function read(ctx: ObjectContext, key: string): Promise<{ values: string[]; seen: Vector }> {
   const ring = ringOf(ctx, causalStore)
   const answers = await majority(ring.readersOf(key).map(id => ctx.peer(id, causalStore).siblings(ring.id, key)))
@@ -20,12 +20,15 @@ export async function read(ctx: ObjectContext, key: string): Promise<{ values: s
   return { values: siblings.map(({ value }) => value), seen: vectorOf(siblings) }
 }
 
-/** Version 2: a write replaces only the values that its writer has seen. The state has a list of siblings for each key. */
+/**
+ * Version 2 of the store: a write replaces only the values that its writer has seen. The state has a list of siblings (conflicting writes)
+ * for each key.
+ */
 export class CausalStore extends Replica implements ObjectOf<typeof causalStore> {
   protected readonly contract = causalStore
 
   write(key: string, value: string, writer: string, seen: Vector): Promise<void> {
-    // A write is later than all that it has seen, even if this machine's clock is behind.
+    // A write's timestamp must be later than those of all writes that its writer has seen, even if this machine's clock is behind.
     const time = Math.max(this.ctx.now(), ...Object.values(seen).map(each => each + 1))
     return this.replicate(key, { value, time, writer, seen: { ...seen, [writer]: time } })
   }
@@ -53,7 +56,7 @@ export class CausalStore extends Replica implements ObjectOf<typeof causalStore>
   }
 }
 
-// The rule of this twin: the entry of version 1 is the latest sibling of version 2.
+// The two classes below keep this invariant: for each key, the entry of version 1 equals the latest sibling of version 2.
 
 /** Serves version 2 at a store that has not upgraded yet. */
 export class FutureStore extends CausalStore {

@@ -12,7 +12,7 @@ const ringId = z.int()
 const digests = z.array(z.tuple([key, z.int()]))
 
 const entry = z.object({ value, time })
-/** The stored form of version 1. */
+/** A value with its timestamp, as version 1 stores it. */
 export type Entry = z.infer<typeof entry>
 
 const vector = z.record(name, time)
@@ -20,10 +20,10 @@ const vector = z.record(name, time)
 export type Vector = z.infer<typeof vector>
 
 const sibling = z.object({ value, time, writer: name, seen: vector })
-/** Version 2 stores a list of siblings: the writes of a key that no later write has replaced. */
+/** One write of a key that no later write has replaced. Version 2 stores a list of these siblings for each key. */
 export type Sibling = z.infer<typeof sibling>
 
-/** The methods that keep three copies of each key. Both versions have them. */
+/** The contract methods with which the stores restore three copies of each key. Both versions have them. */
 export const repairMethods = {
   startRepair: command(z.tuple([]), z.void()),
   repair: flow(z.tuple([]), z.void()),
@@ -32,13 +32,16 @@ export const repairMethods = {
   forget: command(z.tuple([ringId, key]), z.void())
 }
 
-/** A gateway answers clients, and stores nothing. */
+/** The contract of a gateway, which forwards its clients' calls to the stores, and stores nothing itself. */
 export const gateway = defineContract('Gateway', {
   put: flow(z.tuple([key, value]), z.void(), { anyPeer: true }),
   get: flow(z.tuple([key]), z.nullable(value), { anyPeer: true })
 })
 
-/** Version 1. Clients call `put` and `get`. Other peers call `keep` and `fetch`, which use one copy. */
+/**
+ * Version 1 of the store's contract. Clients call `put` and `get`. Other peers call `keep` and `fetch`, which write and read only this
+ * store's copy.
+ */
 export const store = defineContract('Store', {
   ...gateway.methods,
   keep: command(z.tuple([ringId, key, entry]), z.void()),
@@ -46,7 +49,10 @@ export const store = defineContract('Store', {
   ...repairMethods
 })
 
-/** Version 2. Clients call `write` and `read`. Other peers call `merge` and `siblings`, which use one copy. */
+/**
+ * Version 2 of the store's contract. Clients call `write` and `read`. Other peers call `merge` and `siblings`, which write and read only
+ * this store's copy.
+ */
 export const causalStore = defineContract('Store', {
   write: flow(z.tuple([key, value, name, vector]), z.void(), { anyPeer: true }),
   read: flow(z.tuple([key]), z.object({ values: z.array(value), seen: vector }), { anyPeer: true }),

@@ -2,7 +2,7 @@ import { defineClass, type ObjectContext, type ObjectOf } from '@instar/simulato
 import { gateway, store } from './contracts.ts'
 import { get, put } from './store.ts'
 
-/** Answers clients by calling version 1 of the stores. */
+/** Serves clients by calling version 1 of the stores. */
 export class Gateway implements ObjectOf<typeof gateway> {
   protected readonly ctx: ObjectContext
 

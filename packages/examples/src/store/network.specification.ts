@@ -7,7 +7,10 @@ import { Ring } from './ring.ts'
 
 const keys = ['lunch', 'lunch', 'lunch', 'tea', 'dinner']
 
-/** What the stores promise together. Each write has its own value, so an answer shows which writes it comes from. */
+/**
+ * The guarantees of the store as a whole, which `instar upgrade check` tests. Each write has a unique value, so a result shows which writes
+ * it comes from.
+ */
 export const network = defineNetwork({
   nodes: ['ada', 'ben', 'cleo', 'dan'],
   others: { gate: [firstGateway, causalGateway] },
@@ -57,7 +60,10 @@ function writesOf(key: unknown, { calls }: NetworkHistory): Write[] {
   return [...puts, ...writes].filter(({ args, outcome }) => args[0] === key && outcome !== 'refused')
 }
 
-/** A read returns the latest confirmed write or a later one. In version 2, it also returns each write that no other has replaced. */
+/**
+ * Checks that a read returns the latest confirmed write or a later one. In version 2, it must also return each write that no other has
+ * replaced. Returns the violation, if any.
+ */
 function flawOfRead(read: ClientCall, history: NetworkHistory): string | undefined {
   if (read.method !== 'get' && read.method !== 'read') return undefined
   const result = read.result as { values: string[] } | string | null
@@ -73,7 +79,7 @@ function flawOfRead(read: ClientCall, history: NetworkHistory): string | undefin
   if (missed !== undefined) return `the read misses "${missed.value}", which was confirmed before it began`
   if (read.method === 'get') return undefined
 
-  // The writes and the repair of version 1 keep only the latest value. So conflicts are exact only after both have ended.
+  // Version 1's writes and repairs keep only the latest value of a key. So check conflicts only for writes that began after the last of those.
   const oldMs = Math.max(
     history.lastRanMs(store),
     ...writes.filter(each => each.writer === undefined).map(each => each.startMs)
@@ -93,7 +99,7 @@ function flawOfRead(read: ClientCall, history: NetworkHistory): string | undefin
   return undefined
 }
 
-/** At rest, the three owners of a key have the same copy, and no other store has one. */
+/** Checks the final state of a key: its three owners must have the same copy, and no other store may have one. Returns the violation, if any. */
 async function flawOfCopies(
   key: string,
   nodes: readonly RestingNode[],
@@ -113,7 +119,7 @@ async function flawOfCopies(
     (owners.length !== 3 || !isDeepStrictEqual(copies, Object.fromEntries(owners.map(name => [name, first]))))
   )
     return `three owners (${owners.join(', ')}) should have the same copy of "${key}", but the copies are ${JSON.stringify(copies)}`
-  // `answers` judges this read, and so notices a write that all stores have lost.
+  // Read the key once more. The `answers` check above validates this read, and so detects a write that all stores have lost.
   await (isCausal ? nodes[0]?.at(causalStore).read(key) : nodes[0]?.at(store).get(key))
   return undefined
 }

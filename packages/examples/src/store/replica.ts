@@ -2,7 +2,7 @@ import { Failed, type Contract, type ObjectContext } from '@instar/simulator-run
 import type { repairMethods } from './contracts.ts'
 import { copies, hash, Ring } from './ring.ts'
 
-/** A call fails for this reason while the news of a new or lost store spreads. */
+/** The error reason of a call between two peers that know different lists of stores, as happens just after a store joins or leaves. */
 export const ringIsChanging = 'the list of stores is changing; try again'
 
 /** Returns the ring of the stores that this peer knows. @throws Failed if the stores are too few */
@@ -12,7 +12,7 @@ export function ringOf(ctx: ObjectContext, contract: Contract): Ring {
   return new Ring(stores)
 }
 
-/** Returns as soon as most calls have an answer. The other calls go on. */
+/** Returns the results as soon as a majority of the calls has succeeded. The other calls continue in the background. */
 export function majority<T>(calls: readonly Promise<T>[]): Promise<T[]> {
   const { promise, resolve, reject } = Promise.withResolvers<T[]>()
   const answers: T[] = []
@@ -28,7 +28,7 @@ export function majority<T>(calls: readonly Promise<T>[]): Promise<T[]> {
 
 type Digests = [key: string, hash: number][]
 
-/** The part of a store that keeps three copies of each key. It works with any stored form, so both versions extend it. */
+/** The base class of a store, which restores three copies of each key. It does not depend on how values are stored, so both versions extend it. */
 export abstract class Replica {
   protected readonly ctx: ObjectContext
   protected abstract readonly contract: Contract<string, typeof repairMethods>
@@ -37,7 +37,10 @@ export abstract class Replica {
     this.ctx = ctx
   }
 
-  /** Runs at the first start, and when the members have changed. The timer also repairs a store that has missed writes. */
+  /**
+   * Starts the periodic repair. Instar calls it at the first start, and when the members have changed. The timer also repairs a store that
+   * has missed writes.
+   */
   startRepair(): void {
     this.ctx.setTimer('repair', this.contract, { afterMs: 0, everyMs: 5000, anyVersion: true }).repair()
   }
@@ -54,7 +57,7 @@ export abstract class Replica {
       for (const key of await ctx.peer(id, contract).lacks(ring.id, owned)) await this.sendCopy(id, ring, key)
     }
     const results = await Promise.allSettled(ring.stores.map(fill))
-    // A store that is down may still need this store's copies. The next run tries again.
+    // Drop no keys if a store was unreachable, because it may still need this store's copies. The next run tries again.
     if (results.some(({ status }) => status === 'rejected')) return
     for (const [key] of digests) if (!ring.ownersOf(key).includes(ctx.id)) await ctx.self(contract).forget(ring.id, key)
   }
@@ -76,7 +79,10 @@ export abstract class Replica {
     await this.ctx.state.del(key)
   }
 
-  /** Two majorities overlap only if they come from the same list of stores. */
+  /**
+   * Refuses a caller that knows a different list of stores. A read majority and a write majority are sure to overlap only if both use the
+   * same list.
+   */
   protected assertRing(ringId: number): void {
     if (ringId !== ringOf(this.ctx, this.contract).id) throw new Failed(ringIsChanging)
   }

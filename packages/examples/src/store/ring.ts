@@ -5,7 +5,7 @@ export const copies = 3
 export class Ring {
   /** The ids of all stores, in their order on the circle. */
   readonly stores: readonly string[]
-  /** Two peers have the same ring id if they know the same stores. */
+  /** A hash of the list of stores. Two peers have the same ring id if they know the same stores. */
   readonly id: number
 
   constructor(stores: readonly string[]) {
@@ -18,12 +18,15 @@ export class Ring {
     return this.#following(key).slice(0, copies)
   }
 
-  /** Returns the owners and the next store. If an owner has just joined, that next store may still have its copy. */
+  /**
+   * Returns the stores that a read queries: the key's owners and the next store. If an owner has just joined, that next store may still
+   * hold the copy.
+   */
   readersOf(key: string): string[] {
     return this.#following(key).slice(0, copies + 1)
   }
 
-  /** Whether some read asks both stores. */
+  /** Whether the two stores are close enough on the ring that some read queries both. */
   areNeighbours(a: string, b: string): boolean {
     return this.readersOf(a).includes(b) || this.readersOf(b).includes(a)
   }
@@ -35,7 +38,10 @@ export class Ring {
   }
 }
 
-/** FNV-1a with 32 bits. The scheduling function needs the ring too, and cannot import `node:crypto`. */
+/**
+ * Hashes a text with 32-bit FNV-1a. It does not use `node:crypto`, because the scheduling function also needs the ring, and cannot import
+ * that module.
+ */
 export function hash(text: string): number {
   let sum = 0x811c9dc5
   for (let i = 0; i < text.length; i++) sum = Math.imul(sum ^ text.charCodeAt(i), 0x01000193)

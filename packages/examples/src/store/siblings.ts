@@ -1,10 +1,10 @@
 import type { Entry, Sibling, Vector } from './contracts.ts'
 import { latestFirst } from './store.ts'
 
-/** The writer of version 1, which has no name. Its writes never conflict: the later write wins. */
+/** The writer name for writes of version 1, which records no writer. These writes never conflict: the later write wins. */
 export const anonymous = '*'
 
-/** Converts a write of version 1. */
+/** Converts an entry of version 1 to a sibling of version 2. */
 export function toSibling({ value, time }: Entry): Sibling {
   return { value, time, writer: anonymous, seen: { [anonymous]: time } }
 }
@@ -18,10 +18,10 @@ export function survivors(writes: readonly Sibling[]): Sibling[] {
   return kept
 }
 
-/** Returns the vector of a client that has read these siblings. */
+/** Returns the version vector of a client that has read these siblings. */
 export function vectorOf(siblings: readonly Sibling[]): Vector {
   const entries = siblings.flatMap(({ seen }) => Object.entries(seen))
-  // Of two entries for one writer, `fromEntries` keeps the last.
+  // Sort by time, because `fromEntries` keeps the last of several entries for one writer, which must be the latest.
   return Object.fromEntries(entries.sort(([, a], [, b]) => a - b))
 }
 
@@ -29,7 +29,10 @@ function replaces({ seen }: Sibling, { writer, time }: Sibling): boolean {
   return writer === anonymous || [writer, anonymous].some(name => (seen[name] ?? 0) >= time)
 }
 
-/** The repair of version 1 copies a write without its writer's name. The original must win over that copy. */
+/**
+ * Sorts named writers before the anonymous one. Version 1's repair copies a write without its writer's name, and the original must win over
+ * that copy.
+ */
 function namedFirst(a: string, b: string): number {
   return Number(a === anonymous) - Number(b === anonymous) || Number(a > b) - Number(a < b)
 }

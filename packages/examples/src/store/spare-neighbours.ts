@@ -1,7 +1,10 @@
 import { defineSchedule, go, standingOf, wait } from '@instar/scheduler'
 import { Ring } from './ring.ts'
 
-/** Keeps neighbours on the ring from switching together, so that each key always has a majority. The stores must share a group. */
+/**
+ * A schedule that keeps neighbours on the ring from upgrading at the same time, so that a majority of each key's stores stays available.
+ * The stores must share a group.
+ */
 export default defineSchedule(({ self, peers, inputs: { members } }) => {
   if (peers.count('failed') > 0) return wait('the version has failed at another store', { kind: 'failures' })
   const ring = new Ring([self, ...members].map(({ peer }) => peer))

@@ -3,14 +3,14 @@ import { store, type Entry } from './contracts.ts'
 import { majority, Replica, ringOf } from './replica.ts'
 import type { Ring } from './ring.ts'
 
-/** Sends a value to its three owners, and returns when two have it. */
+/** Sends a value to the three stores that own the key, and returns when two of them have stored it. */
 export async function put(ctx: ObjectContext, key: string, value: string): Promise<void> {
   const ring = ringOf(ctx, store)
   const entry = { value, time: ctx.now() }
   await majority(ring.ownersOf(key).map(id => ctx.peer(id, store).keep(ring.id, key, entry)))
 }
 
-/** Returns the latest value among the answers of a majority. */
+/** Reads a key from a majority of its stores, and returns the latest of their values. */
 export async function get(ctx: ObjectContext, key: string): Promise<string | null> {
   const ring = ringOf(ctx, store)
   const entries = await majority(ring.readersOf(key).map(id => ctx.peer(id, store).fetch(ring.id, key)))

@@ -3,7 +3,10 @@ import { CausalStore } from './causal-store.ts'
 import { causalStore, type Sibling } from './contracts.ts'
 import { majority, ringOf } from './replica.ts'
 
-/** A patch with a deliberate mistake: the third copy has no writer, so its store refuses it. The majority hides that from clients. */
+/**
+ * A patch with a deliberate mistake: the third copy of a write has an empty writer name, so its store rejects it. Clients do not notice,
+ * because the other two copies are a majority.
+ */
 class ThinCopies extends CausalStore {
   protected override async replicate(key: string, write: Sibling): Promise<void> {
     const ring = ringOf(this.ctx, causalStore)

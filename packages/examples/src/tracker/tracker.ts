@@ -21,15 +21,15 @@ export function createMethods<Person extends z.ZodType, Issue extends z.ZodType>
     comments: query(z.tuple([id]), z.array(z.object({ author: person, text }))),
     /** Stores an issue that another peer has saved. */
     receive: command(z.tuple([id, issue]), z.void()),
-    /** Returns an issue as each reachable peer has it. */
+    /** Returns each reachable peer's copy of an issue. */
     copies: query(z.tuple([id]), z.array(issue.nullable()))
   }
 }
 
-/** The methods that peers call at each other. */
+/** The methods that peers call on each other. */
 type PeerMethods = Readonly<Record<'receive', Method<'command'>> & Record<'get', Method<'query'>>>
 
-/** The state has the sublevels `sessions`, `issues` and `comments`. */
+/** The issue tracker that all versions extend. Its state has the sublevels `sessions`, `issues` and `comments`. */
 export abstract class Tracker<Person, Issue> {
   protected abstract readonly contract: Contract<'Tracker', PeerMethods>
   readonly #ctx: ObjectContext
@@ -89,7 +89,7 @@ export abstract class Tracker<Person, Issue> {
     return results.flatMap(each => (each.status === 'fulfilled' ? [each.value] : []))
   }
 
-  /** Returns the ids of the issues that pass a test. */
+  /** Returns the ids of the issues for which `test` returns true. */
   protected async findIds(test: (issue: Issue) => boolean): Promise<string[]> {
     return Object.entries(await this.list()).flatMap(([id, issue]) => (test(issue) ? id : []))
   }

@@ -1,4 +1,4 @@
-// `instar upgrade check` begins each history with these calls. They serve all later versions too.
+// `instar upgrade check` begins each random sequence of calls with the `opening` calls. It also uses them for all later versions.
 import { defineCalls } from '@instar/check'
 import { contract } from './v1.ts'
 

@@ -1,4 +1,4 @@
-// Version 1.
+// Version 1 of the issue tracker.
 import { defineClass, defineContract } from '@instar/simulator-runtime'
 import * as z from 'zod'
 import { createMethods, text, Tracker } from './tracker.ts'

@@ -1,4 +1,4 @@
-// Version 2 adds the method `search`. Release this file as it is: an extension needs no upgrade code.
+// Version 2 adds the method `search`. It only extends the contract, so you can release this file as it is, without upgrade code.
 import { defineClass, defineContract, query } from '@instar/simulator-runtime'
 import * as z from 'zod'
 import { createMethods, text, Tracker } from './tracker.ts'

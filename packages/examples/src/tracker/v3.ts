@@ -1,4 +1,4 @@
-// Version 3 calls the title of an issue its summary. The upgrade is rename-title.ts.
+// Version 3 renames an issue's `title` to `summary`. The upgrade is rename-title.ts.
 import { defineClass, defineContract, query } from '@instar/simulator-runtime'
 import * as z from 'zod'
 import { createMethods, text, Tracker } from './tracker.ts'

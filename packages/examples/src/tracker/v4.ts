@@ -1,4 +1,4 @@
-// Version 4 splits the name of a person in two. The upgrade is split-name.ts.
+// Version 4 splits the `name` of a person into `given` and `family`. The upgrade is split-name.ts.
 import { defineClass, defineContract, query } from '@instar/simulator-runtime'
 import * as z from 'zod'
 import { createMethods, text, Tracker } from './tracker.ts'

@@ -20,16 +20,16 @@ export interface AccessInit {
   /** Returns the same object until a trust document changes. */
   readonly trusted: () => TrustState
   readonly judge: (announcer: Announcer) => Admission
-  /** Whether the operator lets callers in without a credential. */
+  /** Whether the operator admits callers that have no credential. */
   readonly isPublic: boolean
-  /** Returns the rule of a private network, which says why a member of a class may not call this peer. */
+  /** Returns the access rule of a private network. The rule returns an error if a member of the given class may not call this peer. */
   readonly memberRule?: () => ((className: string, hello: Hello) => CallError | undefined) | undefined
   readonly wallMs: () => number
 }
 
-/** A caller that may call. */
+/** A caller that has passed the access check. */
 export interface Identified {
-  /** The name under which the host keeps the caller's sessions. Clients that share a token have different names. */
+  /** The name under which the host stores the caller's sessions. Clients that share a token have different names. */
   readonly caller: string
   readonly kind: CallerIdentity['kind']
   readonly token?: Token
@@ -37,11 +37,11 @@ export interface Identified {
 
 interface Decision {
   readonly outcome: Identified | CallError
-  /** The wall clock time at which the caller must be judged again. */
+  /** The wall clock time at which this decision expires, and the caller must be checked again. */
   readonly untilMs: number
 }
 
-/** The rule for members depends on the versions that this peer serves, so its result is reused only briefly. */
+/** The rule for members depends on the versions that this peer serves, so its result is cached only briefly. */
 const memberRuleMs = 200
 const ownTokenLifeMs = 86_400_000
 
@@ -73,7 +73,7 @@ export class Access {
     }
   }
 
-  /** Whether a hello has a valid token or certificate, whatever its sender may call. */
+  /** Whether a caller's `Hello` message has a valid token or certificate. This does not check which methods the caller may call. */
   hasCredential(peer: string, { token, certificate, network }: Hello): boolean {
     if (token !== undefined)
       return !(this.tokenWithKey(token.key) instanceof CallError) && isTokenProven(token, network, peer)
@@ -81,7 +81,7 @@ export class Access {
     return admission.by === 'certificate' && this.#init.wallMs() < admission.untilMs
   }
 
-  /** Returns the valid token with this secret, or the reason for a refusal. */
+  /** Returns the valid token with this secret, or an error that says why the secret is rejected. */
   tokenWithSecret(secret: string): Token | CallError {
     const { byKey, bySecretHash } = this.#tokens()
     const digest = hash('sha256', secret)
@@ -95,12 +95,12 @@ export class Access {
     return this.#ifValid(listed)
   }
 
-  /** Returns the valid token with this public key, or the reason for a refusal. */
+  /** Returns the valid token with this public key, or an error that says why the key is rejected. */
   tokenWithKey(key: string): Token | CallError {
     return this.#ifValid(this.#tokens().byKey.get(key) ?? this.#own.get(key))
   }
 
-  /** Runs a function with the secret of a token that may only read. The token is valid only at this peer, and only meanwhile. */
+  /** Calls `use` with the secret of a temporary read-only token. The token is valid only at this peer, and only until `use` has finished. */
   async withOwnToken<T>(use: (secret: string) => Promise<T>): Promise<T> {
     const secret = createTokenSecret()
     const key = tokenKeyOf(secret)
@@ -132,9 +132,10 @@ export class Access {
         untilMs: Date.parse(token.expires)
       }
     }
-    // A peer that was declared gone is not revoked, so it may call in any epoch.
+    // A member that was declared gone has not been revoked, so it may still call. `epoch: Infinity` accepts it in any epoch.
     const admission = this.#init.judge({ peer, epoch: Infinity, certificate })
-    // Certificates are valid from their signing. Checking that time would only lock members out of a peer whose clock is behind.
+    // Only the expiry is checked, because a certificate is valid as soon as it is signed. A check of its start time would only lock members
+    // out of a peer whose clock is behind.
     if (admission.by === 'certificate' && nowMs < admission.untilMs) {
       const rule = this.#init.isPublic ? undefined : this.#init.memberRule?.()
       return {
@@ -170,7 +171,7 @@ export class Access {
     )
   }
 
-  /** A peer that is still joining cannot judge any caller, so it asks for a retry. */
+  /** Creates the error for a rejected caller. A peer that is still joining has no admission document yet, so it returns the retryable `NotYet`. */
   #refusal(message: string): CallError {
     const { admission, lapsed } = this.#init.trusted()
     return admission === undefined && lapsed.admissions.length === 0

@@ -11,9 +11,9 @@ import {
 import type { Hello } from '@instar/rpc'
 
 /**
- * Returns why a member of a private network may not call this peer, or undefined if it may. A release on this peer's upgrade path must declare the
- * call, and it must be neither stopped nor failed here. The declaration counts until this peer has retired that release, because the caller
- * may still run it.
+ * Returns an error if a member of a private network may not call this peer, or undefined if it may. A release on this peer's upgrade path
+ * must declare that the caller's class calls this peer's class. That release must be neither stopped nor failed here. The declaration stays
+ * valid until this peer has retired that release, because the caller may still run it.
  */
 export function refuseUndeclared(state: Readonly<PeerState>, callerClass: string, hello: Hello): CallError | undefined {
   const { log, lineage, running } = state
@@ -22,7 +22,7 @@ export function refuseUndeclared(state: Readonly<PeerState>, callerClass: string
     .map(each => each.version)
     .filter(version => version === running || !isOffPath(state, version))
   const first = lineage && path.find(version => declaresCalls(log, callerClass, lineage.className, version))
-  // A queued call is dropped after a refusal, so it must wait if the declaration may be on its way.
+  // The caller's outbox drops a call that is rejected. So return the retryable `NotYet` if the declaring release may still arrive.
   const notYet = (message: string) => new CallError('NotYet', { message, retryAfterMs: 200 })
   if (first !== undefined)
     return first > running && !mayInstall(state, first)

@@ -1,6 +1,6 @@
 import { CallError } from '@instar/core'
 
-/** Limits a resource that callers share. One caller can take half of it, so that it cannot lock out the others. */
+/** Limits a resource that callers share. One caller can use at most half of it, so that it cannot lock out the others. */
 export class Quota {
   readonly #what: string
   readonly #max: number
@@ -20,7 +20,7 @@ export class Quota {
     return new CallError('Busy', { message, retryAfterMs: 1000 })
   }
 
-  /** A negative amount gives the resource back. */
+  /** Adds `amount` to the caller's usage. A negative amount releases the resource. */
   add(caller: string, amount: number): void {
     this.#total += amount
     const used = (this.#used.get(caller) ?? 0) + amount

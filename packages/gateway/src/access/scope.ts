@@ -14,20 +14,20 @@ interface Request {
   readonly headers: object
 }
 
-/** The HTTP verbs that change nothing. */
+/** The safe HTTP verbs, which do not change the server's state. */
 export const safeVerbs: ReadonlySet<string> = new Set(['GET', 'HEAD', 'OPTIONS'])
 
-/** Whether a token may call a method. A request that matches no method of the contract has no name. */
+/** Whether a token may call a method. `name` is undefined for a request that matches no method of the contract. */
 export function allows({ scope, methods }: Token, name: string | undefined, isQuery: boolean): boolean {
   return scope === 'write' || (scope === 'read' && isQuery) || (name !== undefined && methods?.includes(name) === true)
 }
 
-/** @throws CallError NotAdmitted if the token is for another class */
+/** Checks that a token may call this class. @throws CallError NotAdmitted if the token is for another class */
 export function assertClass(token: Token, className: string): void {
   if (token.class !== undefined && token.class !== className) throw outOfScope(token)
 }
 
-/** Checks that a token allows the assets of a class, which count as a query without a name. @throws CallError NotAdmitted */
+/** Checks that a token may read the static assets of a class. Such a read counts as a query without a method name. @throws CallError NotAdmitted */
 export function assertMayReadAssets(token: Token, className: string): void {
   assertClass(token, className)
   if (!allows(token, undefined, true)) throw outOfScope(token)
@@ -42,7 +42,7 @@ export function assertRequestInScope(
 ): void {
   assertClass(token, className)
   if (token.scope === 'write') return
-  // The messages of a WebSocket can change the state.
+  // A WebSocket never counts as a query, because its messages can change the state.
   const isQuery = !isWebSocket && (method === undefined ? safeVerbs.has(request.verb) : method.kind === 'query')
   if (!allows(token, method?.name, isQuery)) throw outOfScope(token)
   assertUnambiguous(token, request, contract, method)
@@ -71,7 +71,10 @@ export function assertCallInScope(
   if (method?.http !== undefined) assertUnambiguous(token, requestOf(method.http, args), contract, method)
 }
 
-/** Returns the refusal if a token does not allow a subscription. The host refuses to watch any method but a query. */
+/**
+ * Returns an error if a token does not allow a subscription. The method is assumed to be a query, because the host refuses to watch any
+ * other method.
+ */
 export function checkWatchScope(
   token: Token,
   { className, method }: Pick<CallHeader, 'className' | 'method'>

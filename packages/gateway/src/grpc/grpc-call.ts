@@ -19,12 +19,15 @@ interface Sink {
 }
 
 const notSent = new Set([...ownHeaders, 'host', 'content-length'])
-/** Node would add the header `date`, which a caller would see as metadata. */
+/** Stops Node from adding the header `date`, which a gRPC client would see as metadata. */
 const withoutDate = { sendDate: false }
 const smallBytesMax = 16 * 1024
 const timerMsMax = 2 ** 31 - 1
 
-/** One authorized gRPC call of any kind. It aborts when it is over: at its status, at its deadline, or when the caller cancels it. */
+/**
+ * One authorized gRPC call, unary or streaming. It emits `abort` when it ends: when its status is sent, its deadline passes, or the caller
+ * cancels it.
+ */
 export class GrpcCall extends AdmittedRequest {
   readonly stream: ServerHttp2Stream
   readonly requests = new MessageCount()
@@ -37,7 +40,7 @@ export class GrpcCall extends AdmittedRequest {
   readonly #deadlineMs: number
   readonly #timer: NodeJS.Timeout | undefined
   readonly #onAbort = new Set<() => void>()
-  /** All bytes of the request so far, as long as the call can be repeated. */
+  /** All request bytes received so far. They are buffered as long as the call can be retried. */
   #kept: Buffer[] = []
   #keptBytesMax = 0
   #smallRequest: readonly Buffer[] = []
@@ -52,7 +55,8 @@ export class GrpcCall extends AdmittedRequest {
     if (timeoutMs < timerMsMax) this.#timer = setTimeout(() => this.#expire(), timeoutMs)
     stream.pause().on('data', (part: Buffer) => this.#received(part))
     stream.on('end', () => {
-      // Node also ends a stream that the caller has cancelled. The program must not take half an upload for a whole one.
+      // Node also emits `end` for a stream that the caller has cancelled. Do not forward that, or the program would treat a partial upload
+      // as complete.
       if (stream.closed || stream.destroyed) return
       this.isEnded = true
       this.#sink?.end()
@@ -73,7 +77,7 @@ export class GrpcCall extends AdmittedRequest {
     return this.#deadlineMs - performance.now()
   }
 
-  /** Returns the headers with which the call goes on. The time that it has waited is taken from its deadline. */
+  /** Returns the request headers to send upstream. `grpc-timeout` is reduced by the time that the call has already waited. */
   headersOnward(): OutgoingHttpHeaders {
     const { path, headers } = this.head
     const list = this.headersWithout(notSent)
@@ -87,7 +91,7 @@ export class GrpcCall extends AdmittedRequest {
     return withRepeats({ ...onward, te: 'trailers' }, this.#rawHeaders)
   }
 
-  /** Sends the request to `sink`, from its first byte. The call can be repeated until the request exceeds `keptBytesMax`. */
+  /** Sends the request to `sink`, from its first byte. The call can be retried until the request exceeds `retryBufferBytesMax`. */
   forward(sink: Sink, keptBytesMax: number): void {
     this.#sink = sink
     this.#keptBytesMax = keptBytesMax
@@ -96,7 +100,7 @@ export class GrpcCall extends AdmittedRequest {
     if (this.isEnded) sink.end()
   }
 
-  /** Ends {@link forward}. Further bytes wait at the caller. */
+  /** Stops what {@link forward} has started, and pauses the stream. Backpressure then holds further bytes at the caller. */
   stopForwarding(): void {
     this.#sink = undefined
     if (!this.aborted) this.stream.pause()
@@ -117,20 +121,20 @@ export class GrpcCall extends AdmittedRequest {
     throw this.memoryRefusal() ?? new Refusal('TooLarge', `A translated request can have at most ${bytesMax} bytes.`)
   }
 
-  /** Returns the request of an answered call, if that was one small message. */
+  /** Returns the request message of a call whose response has begun, if the request was a single small message. */
   smallMessage(): Buffer | undefined {
     const message = readGrpcMessage(Buffer.concat(this.#smallRequest), this.head.headers['grpc-encoding']?.toString())
     return message !== undefined && message.byteLength <= smallBytesMax ? message : undefined
   }
 
-  /** Sends the headers of the answer. */
+  /** Sends the response headers. From then on, the call cannot be retried. */
   respond(headers: OutgoingHttpHeaders): void {
     if (this.heldBytes <= smallBytesMax) this.#smallRequest = this.#kept
     this.#forget()
     if (this.#isOpen()) this.stream.respond(toResponse(headers), { waitForTrailers: true, ...withoutDate })
   }
 
-  /** Sends a part of the answer. Returns false if the caller does not keep up. */
+  /** Sends a chunk of the response. Returns false to signal backpressure from the caller. */
   write(part: Buffer): boolean {
     this.responses.add(part)
     return !this.#isOpen() || this.stream.write(part)
@@ -141,8 +145,8 @@ export class GrpcCall extends AdmittedRequest {
     const { stream } = this
     if (!this.#isOpen()) return
     if (!stream.headersSent) respondOnly(stream, trailers)
-    // A client would take a status within a message for an internal error. It reports this code as UNAVAILABLE, and does not repeat a call
-    // whose answer has begun.
+    // The response has stopped in the middle of a message, where a client would report trailers as an internal error. So reset the stream
+    // with REFUSED_STREAM. The client reports that as UNAVAILABLE, and does not retry a call whose response has begun.
     else if (!this.responses.isBetween) stream.close(nodeHttp2().constants.NGHTTP2_REFUSED_STREAM)
     else stream.once('wantTrailers', () => sendTrailers(stream, trailers)).end()
     this.#abort()
@@ -156,7 +160,7 @@ export class GrpcCall extends AdmittedRequest {
   #received(part: Buffer): void {
     this.requests.add(part)
     if (this.canRepeat) {
-      // Join the parts if there are many tiny ones, because each buffer has a memory overhead.
+      // Join the chunks if there are many tiny ones, because each buffer has a memory overhead.
       if (this.#kept.push(part) > 1024) this.#kept = [Buffer.concat(this.#kept)]
       this.hold(part.byteLength)
       if (this.heldBytes > this.#keptBytesMax || this.memoryRefusal() !== undefined) this.#forget()
@@ -184,7 +188,7 @@ export class GrpcCall extends AdmittedRequest {
   }
 }
 
-/** Answers a call with a status and no message. */
+/** Sends a gRPC "Trailers-Only" response, which has a status and no message. */
 export function respondOnly(stream: ServerHttp2Stream, trailers: OutgoingHttpHeaders): void {
   if (!stream.closed && !stream.destroyed) stream.respond(toResponse(trailers), { endStream: true, ...withoutDate })
 }
@@ -197,12 +201,12 @@ function sendTrailers(stream: ServerHttp2Stream, trailers: OutgoingHttpHeaders):
   try {
     stream.sendTrailers(trailers)
   } catch (thrown) {
-    // The caller has just left, or Node refuses a trailer of the program.
+    // Either the caller has just disconnected, or Node has rejected one of the program's trailers as invalid.
     stream.destroy(thrown as Error)
   }
 }
 
-/** Follows the messages in one direction of a call, without reading them. */
+/** Counts the length-prefixed messages in one direction of a gRPC call, without decoding them. */
 class MessageCount {
   /** The number of complete messages. */
   count = 0
@@ -210,7 +214,7 @@ class MessageCount {
   #prefixBytes = 0
   #missingBytes = 0
 
-  /** Whether no message has arrived only in part. */
+  /** Whether the bytes so far end at a message boundary, so that no message is incomplete. */
   get isBetween(): boolean {
     return this.#prefixBytes === 0
   }

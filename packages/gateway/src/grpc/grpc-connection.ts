@@ -11,10 +11,13 @@ import { GrpcCall, respondOnly } from './grpc-call.js'
 import { GrpcDispatcher } from './grpc-dispatcher.js'
 import { outcomeOfError, trailersOf } from './status.js'
 
-/** A client keeps its connection. A refused one must end soon, or it would refuse calls after the member is back. */
+/**
+ * How long a rejected connection stays open. A gRPC client reuses its connection, so its calls would otherwise keep failing after the
+ * target member is reachable again.
+ */
 const refusedMs = 1000
 
-/** The HTTP/2 connection of one gRPC caller. Its listener checks the tokens and keeps the limits, as it does for HTTP/1.1. */
+/** The HTTP/2 connection of one gRPC caller. Its listener checks the tokens and enforces the limits, as it does for HTTP/1.1. */
 export class GrpcConnection implements Http2Connection {
   readonly #admission: Admission
   readonly #dispatcher: GrpcDispatcher
@@ -60,7 +63,7 @@ export class GrpcConnection implements Http2Connection {
   }
 }
 
-/** Answers the first calls on a connection with an error, and then closes the connection. */
+/** Responds to the first calls on a connection with an error, and then closes the connection. */
 export function refuseGrpc(socket: Socket, error: CallError): void {
   const session = startSession(socket, 100, stream => {
     respondOnly(stream, trailersOf(error))
@@ -76,11 +79,11 @@ function startSession(
   callsMax: number,
   onCall: (stream: ServerHttp2Stream, headers: IncomingHttpHeaders, rawHeaders: string[]) => void
 ): ServerHttp2Session {
-  // HTTP/2 has no use for half a connection.
+  // HTTP/2 does not use half-open TCP connections.
   socket.allowHalfOpen = false
   const options = { settings: { maxConcurrentStreams: callsMax }, maxSessionMemory: sessionMegabytesMax }
   const session = nodeHttp2().performServerHandshake(socket, options)
-  // An error ends the connection or the call, which their event `close` reports too.
+  // Errors can be ignored: each error closes its connection or stream, and the `close` event is handled.
   const ignore = (): void => undefined
   session.on('error', ignore)
   session.on('stream', (stream: ServerHttp2Stream, headers: IncomingHttpHeaders, _flags: number, raw: string[]) => {
@@ -89,7 +92,7 @@ function startSession(
   return session
 }
 
-/** @throws CallError InvalidInput */
+/** Converts the HTTP/2 headers of a gRPC call to a request head. @throws CallError InvalidInput if the request is not a gRPC call */
 function toHead(all: IncomingHttpHeaders): RequestHead {
   const { ':method': verb, ':path': url, ':authority': host = all.host, ':scheme': _, ...headers } = all
   if (
@@ -98,6 +101,6 @@ function toHead(all: IncomingHttpHeaders): RequestHead {
     url?.includes('?') !== false
   )
     throw new CallError('InvalidInput', { message: 'Over HTTP/2, this listener takes only gRPC calls.' })
-  // The health check changes nothing. So it counts as a GET, which a token for reading allows.
+  // The gRPC health check changes nothing. So it counts as a GET, which a read-only token allows.
   return parseRequestHead({ method: url === grpcHealthPath ? 'GET' : verb, url, headers: { ...headers, host } })
 }

@@ -18,10 +18,9 @@ import { GrpcPipe } from './grpc-pipe.js'
 import { outcomeOfGrpc, toMetadata } from './status.js'
 
 /**
- * Answers the gRPC calls of one connection. A call is piped to the program if no translator changes it. Any other call goes to the host.
- *
- * Each connection of a caller has its own connection to the program. So the program's limit on the streams of a connection holds for each
- * caller alone, as it would without the peer.
+ * Dispatches the gRPC calls of one connection. A call is piped to the program if no translator changes it. Any other call goes to the host.
+ * Each connection of a caller has its own upstream connection to the program. So the program's limit of streams per connection applies to
+ * each caller separately, as it would without the peer.
  */
 export class GrpcDispatcher {
   readonly #init: DispatcherInit
@@ -31,7 +30,7 @@ export class GrpcDispatcher {
     this.#init = init
   }
 
-  /** @throws CallError, Refusal */
+  /** Routes a call, and sends its response. @throws CallError, Refusal */
   answer(call: GrpcCall): Promise<void> {
     let isRead = false
     const attempt = (): Promise<void> | 'wait' => {
@@ -124,7 +123,7 @@ export class GrpcDispatcher {
   }
 }
 
-/** Returns the method as each simulation object serves it, from the version of the call to the one next to the program. */
+/** Returns the method's description in each simulation object that lies between the called version and the running program. */
 function onTheWay({ facades }: Served, { revision }: Target, { path }: RoutedMethod): Array<RoutedMethod | undefined> {
   return facades
     .filter(each =>
@@ -133,7 +132,7 @@ function onTheWay({ facades }: Served, { revision }: Target, { path }: RoutedMet
     .map(each => ContractRoutes.of(each).find('POST', path))
 }
 
-/** Returns the program's own revision if all simulation objects would only pass the call on. */
+/** Returns the running program's revision if all simulation objects would forward the call unchanged. Otherwise returns the called revision. */
 function pipedRevision(served: Served, target: Target): number {
   const { method, isRunning, revision } = target
   if (isRunning || method === undefined) return revision

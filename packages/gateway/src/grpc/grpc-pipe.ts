@@ -10,31 +10,43 @@ export interface GrpcPipeInit {
   readonly version: number
   /** Whether the method streams. Undefined if no contract describes it. */
   readonly isStream: boolean | undefined
-  /** A call whose request is no larger than this can be sent again. */
+  /** A call whose request is no larger than this can be retried. */
   readonly repeatableBytesMax: number
-  /** Gets the call's status, or undefined if the call broke without one. A stream that stays open reports OK, and later any other status. */
+  /**
+   * Receives the call's status, or undefined if the call failed without one. A long-lived stream reports OK while it is open, and reports
+   * again if it ends with another status.
+   */
   readonly onStatus: (status: GrpcStatus | undefined) => void
-  /** Runs instead of `onStatus` if the caller gives up before an answer. */
+  /** Runs instead of `onStatus` if the caller cancels or times out before a response arrives. */
   readonly onAbandoned: () => void
   /** Runs once if the call is a stream, which may never end. */
   readonly onStream: () => void
 }
 
-/** A unary call ends each direction right after its message. A call that has not done so after two looks is a stream. */
+/**
+ * How often a call is polled to detect a stream. A unary call closes each direction right after its one message. A call that has not done
+ * so after two polls is a stream.
+ */
 const lookEveryMs = 250
-/** A call without a deadline that gets no answer for ten seconds counts as a stream too, so that it does not hold up a switch. */
+/** A call without a deadline also counts as a stream after ten seconds without a response, so that it does not delay a switch. */
 const silentLooksMax = 40
-/** The program's timeout is the caller's own choice if the caller's deadline is this near. */
+/**
+ * If the program returns DEADLINE_EXCEEDED this close to the caller's deadline, the timeout is attributed to that deadline, and not to the
+ * program.
+ */
 const nearDeadlineMs = 100
 
-/** Forwards one call of any kind to the program, and its answers back to the caller. Backpressure and cancellation work in both directions. */
+/**
+ * Forwards one unary or streaming call to the program, and its responses back to the caller. Backpressure and cancellation work in both
+ * directions.
+ */
 export class GrpcPipe {
   /** Resolves when the call no longer needs the program. Rejects with a CallError. */
   readonly done: Promise<undefined>
   readonly #init: GrpcPipeInit
   readonly #outcome = Promise.withResolvers<undefined>()
   readonly #upstream: ClientHttp2Stream
-  /** Cancels the program's call. Node's `close` would first end the request, as if it were complete. */
+  /** Cancels the upstream call. Node's `close` is not used, because it would first end the request as if it were complete. */
   readonly #cancel = new AbortController()
   readonly #looking: NodeJS.Timeout | undefined
   #looks = 0
@@ -61,7 +73,7 @@ export class GrpcPipe {
     }
     call.forward({ write, end: () => upstream.end() }, init.repeatableBytesMax)
     if (init.isStream !== false) this.#looking = setInterval(() => this.#look(), lookEveryMs)
-    // The gate may cut a stream at once, so the pipe's owner must have the pipe first.
+    // Defer this until the constructor has returned. The program gate may call `cut` on a stream immediately, and needs the finished pipe for that.
     if (init.isStream === true) queueMicrotask(() => this.#markAsStream())
   }
 
@@ -75,7 +87,7 @@ export class GrpcPipe {
     const { call, version } = this.#init
     const upstream = this.#upstream
     const passed = { ...withRepeats(headers, raw), 'instar-version': `${version}` }
-    // A call that fails at once has its status among the headers.
+    // A call that fails immediately has its status in the response headers ("Trailers-Only").
     if (headers['grpc-status'] !== undefined) return this.#finish(headers, passed)
     if (Number(headers[':status']) !== 200) throw new Error(`its HTTP status is ${String(headers[':status'])}`)
     call.respond(passed)
@@ -84,14 +96,15 @@ export class GrpcPipe {
     upstream.on('end', () => this.#broke('it sent no gRPC status'))
     upstream.on('trailers', (trailers: IncomingHttpHeaders, _flags: number, rawTrailers: string[]) =>
       this.#guard(() => {
-        // Each read passes a buffered part on. The buffer is small, so a slow caller need not keep the program.
+        // Flush the buffered chunks: each `read` emits one as `data`. The buffer is small, so backpressure is ignored here, and a slow
+        // caller does not occupy the program.
         while (upstream.read() !== null);
         this.#finish(trailers, withRepeats(trailers, rawTrailers))
       })
     )
   }
 
-  /** Catches errors from forwarding an answer, so that a malformed answer cannot crash the peer. */
+  /** Catches errors from forwarding a response, so that a malformed response cannot crash the peer. */
   #guard(passOn: () => void): void {
     try {
       if (!this.#isOver) passOn()
@@ -129,7 +142,7 @@ export class GrpcPipe {
     this.#init.onStream()
   }
 
-  /** Counts a call that has no status. A stream that has delivered a message is a success. */
+  /** Records the outcome of a call that has no status. A stream that has delivered a message counts as a success. */
   #countUnfinished(): void {
     const { call, onStatus, onAbandoned } = this.#init
     if (this.#isCounted) return
@@ -147,7 +160,7 @@ export class GrpcPipe {
     if (this.#isOver) return
     const { call, onStatus } = this.#init
     const { id, rstCode } = this.#upstream
-    // A server that is closing the connection refuses the calls that it has not begun.
+    // A server that is closing the connection sends REFUSED_STREAM for calls that it has not started. Such calls have not run.
     const isUnsent =
       id === undefined || (rstCode === nodeHttp2().constants.NGHTTP2_REFUSED_STREAM && !call.stream.headersSent)
     if (!isUnsent && !this.#isCounted) onStatus(undefined)

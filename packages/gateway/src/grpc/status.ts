@@ -6,7 +6,7 @@ import { countedOutcome } from '@instar/simulator-runtime/host'
 import { ownHeaders, valueOf } from '../http/headers.js'
 import { toProblem, type Refusal } from '../http/problem.js'
 
-/** The peer's own errors have the status of gRPC that is nearest to their HTTP status. */
+/** Maps the HTTP status of the peer's own errors to the closest gRPC status. */
 const nearest: Readonly<Record<number, GrpcStatus>> = {
   400: 'INVALID_ARGUMENT',
   401: 'UNAUTHENTICATED',
@@ -32,9 +32,9 @@ export function trailersOf(error: CallError | Refusal): OutgoingHttpHeaders {
   return { ...toGrpcTrailers(status, error.message), 'instar-code': error.code, 'instar-executed': executed }
 }
 
-/** Returns what a program's status means for the error rate of the calling member, or undefined if the call does not count. */
+/** Classifies a program's gRPC status for the error rate of the calling member. Returns undefined if the call does not count. */
 export function outcomeOfGrpc(status: GrpcStatus): CallOutcome | undefined {
-  // As for classes, a receiver that is absent, busy or slow says nothing about the caller.
+  // An unavailable, busy or slow receiver is no evidence of a fault in the caller. Calls between classes follow the same rule.
   if (['UNAVAILABLE', 'RESOURCE_EXHAUSTED', 'DEADLINE_EXCEEDED', 'CANCELLED'].includes(status)) return undefined
   if (status === 'INVALID_ARGUMENT') return 'InvalidInput'
   if (status === 'UNIMPLEMENTED') return 'UnknownMethod'
@@ -48,7 +48,10 @@ export function outcomeOfError(error: CallError | Refusal): CallOutcome | undefi
   return chosen === undefined ? countedOutcome(error) : outcomeOfGrpc(grpcStatusOf({ 'grpc-status': chosen }))
 }
 
-/** Converts a list of names and values from the host. The author's code can put any text there, so this drops what gRPC does not allow. */
+/**
+ * Converts the host's list of alternating header names and values to gRPC metadata. The author's code can put any text there, so this drops
+ * entries that gRPC does not allow.
+ */
 export function toMetadata(list: readonly string[]): OutgoingHttpHeaders {
   const metadata = new Map<string, string>()
   for (let at = 0; at < list.length; at += 2) {
@@ -59,7 +62,7 @@ export function toMetadata(list: readonly string[]): OutgoingHttpHeaders {
   return Object.fromEntries(metadata)
 }
 
-/** Separates the values of a repeated name again. Node joins them with commas, which many gRPC libraries do not expect. */
+/** Splits the values of a repeated header into an array again. Node joins them with commas, which many gRPC libraries do not expect. */
 export function withRepeats(headers: IncomingHttpHeaders, raw: readonly string[]): OutgoingHttpHeaders {
   const separated: OutgoingHttpHeaders = { ...headers }
   for (const [name, joined] of Object.entries(headers)) {

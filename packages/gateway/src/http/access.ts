@@ -34,7 +34,7 @@ export function authenticate(
   return undefined
 }
 
-/** Refuses a request that a foreign web page has made the browser send. @throws Refusal Forbidden */
+/** Rejects a cross-site request, which a page of another site has made the browser send. @throws Refusal Forbidden */
 export function assertNotForeign(headers: IncomingHttpHeaders, settings: HttpSettings, advice: string): void {
   const foreign =
     allowedOrigin(headers, settings) === undefined

@@ -23,19 +23,19 @@ export interface AdmittedInit {
 /** Headers in which a proxy describes its caller. CGI and WSGI treat `_` like `-`. */
 const proxyHeader = /^(forwarded$|x.forwarded.|x.real.ip$)/
 
-/** What an authorized HTTP request and a gRPC call have in common: their caller, their headers and their share of the memory. */
+/** The base class of an authorized HTTP request and a gRPC call. It holds the caller, the headers and the request's share of the memory quota. */
 export abstract class AdmittedRequest implements Cancellation {
   readonly head: RequestHead
   readonly token: Token | undefined
   readonly caller: string
-  /** Present if the program of a member has sent the request. */
+  /** Present if the request comes from a program that runs at a member. */
   readonly member: MemberConnection | undefined
   /** Whether the request has no token and came through a public listener. */
   readonly isPublic: boolean
-  /** The name under which quotas count the request. Public callers count by address, so that one cannot lock out the others. */
+  /** The key under which quotas count the request. Public callers are counted per IP address, so that one caller cannot lock out the others. */
   readonly account: string
   readonly isWebSocket: boolean
-  /** Whether the request can be sent again. Becomes false once part of its body or of the response has been forwarded. */
+  /** Whether the request can be retried. Becomes false once part of its body or of the response has been forwarded. */
   canRepeat = true
   /** The bytes that this request has in memory. */
   protected heldBytes = 0
@@ -97,7 +97,10 @@ export abstract class AdmittedRequest implements Cancellation {
     return kept
   }
 
-  /** Counts the request for the error rate of the member that has sent it. `method` must not contain the path, because it can reach other peers. */
+  /**
+   * Records the request's outcome in the error rate of the member that sent it. `method` must not contain the request path, because it may
+   * be reported to other peers.
+   */
   report(outcome: CallOutcome | undefined, method = this.head.verb): void {
     if (outcome !== undefined) this.member?.socket.report(outcome, method)
   }
@@ -107,7 +110,10 @@ export abstract class AdmittedRequest implements Cancellation {
     this.hold(-this.heldBytes)
   }
 
-  /** Services believe the headers of a local proxy. So a stranger on another machine must not choose its own address or scheme in them. */
+  /**
+   * Services trust the `X-Forwarded-*` and similar headers of a local proxy. So they are dropped from remote callers, who could otherwise
+   * spoof their address or scheme.
+   */
   #publicHeaders(): IncomingHttpHeaders {
     const { headers } = this.head
     const isLocal = isLoopback(this.init.remoteAddress)

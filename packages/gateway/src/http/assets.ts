@@ -1,5 +1,6 @@
-// Decides which requests get an asset, and from which release. A page loads its files by pinned URLs, which name their release. All other
-// URLs belong to the running release. The path of a request is only a key in the signed index, and never reaches the file system.
+// Decides which requests are served a static asset, and from which release. A page loads its files by pinned URLs, which contain the id of
+// their release. All other URLs belong to the running release. The path of a request is only a key in the signed index, and never reaches
+// the file system.
 
 import { unescape } from 'node:querystring'
 import { CallError, pinnedPrefix, toUrlPath } from '@instar/core'
@@ -12,7 +13,7 @@ import type { Asset } from './send-asset.js'
 
 /** The assets of one release. */
 export interface AssetSet {
-  /** Names the assets in pinned URLs. */
+  /** The id that identifies this set of assets in pinned URLs. */
   readonly id: string
   readonly className: string
   /** The assets by their paths, such as `/index.html`. */
@@ -23,7 +24,7 @@ export interface AssetSet {
 export interface ServedAssets {
   /** Returns the assets of a served version, by default of the running one. Undefined if it has none. */
   at(version: number | undefined): AssetSet | undefined
-  /** Returns the assets that a pinned URL names. */
+  /** Returns the assets that have the id from a pinned URL. */
   withId(id: string): AssetSet | undefined
   /** Returns the assets of the releases that the peer has run lately, the latest first. */
   recent(): readonly AssetSet[]
@@ -35,7 +36,7 @@ const pinnedPath = new RegExp(`^${pinnedPrefix}([0-9a-f]+)(/.*)$`)
 const htmlPath = /\.html?$/i
 
 /**
- * Answers a GET or HEAD with an asset. Returns undefined if the request is for the service.
+ * Serves a GET or HEAD request from the static assets. Returns undefined if the request is for the service.
  *
  * @throws CallError NotAdmitted, UnknownMethod
  */
@@ -48,7 +49,7 @@ export function maybeServeAsset(
   if (exchange.isWebSocket || exchange.member !== undefined || head.path.startsWith('/.instar/')) return undefined
   const isPinned = head.path.startsWith(pinnedPrefix)
   const choice = isPinned ? choosePinned(head, assets) : choosePlain(head, assets, served)
-  // One URL can give a page or the result of a query. Without this header, the browser's back button could show the result.
+  // The same URL can return an HTML page or the result of a query. Without `Vary`, the browser's back button could show the cached query result.
   if (!isPinned) exchange.response.setHeader('vary', 'Accept')
   if (choice === undefined) return undefined
   if (token !== undefined) assertMayReadAssets(token, choice.set.className)
@@ -67,18 +68,18 @@ function choosePinned(head: RequestHead, assets: ServedAssets): Choice {
     throw new CallError('UnknownMethod', {
       message: `This peer does not serve ${head.path.slice(0, 200)}. Its release may be halted or too old: reload the page.`
     })
-  // A link must not open an old page, whose faults a patch may have fixed.
+  // Redirect a navigation to the current page. Otherwise a link could open an old page with bugs that a patch has fixed.
   return htmlPath.test(path) && acceptsHtml(head) ? { set, location: path } : { set, asset }
 }
 
 function choosePlain(head: RequestHead, assets: ServedAssets, { facades }: Served): Choice | undefined {
-  // Until the first host has started, the routes are unknown. The request waits like a call.
+  // Until the first host has started, the routes are unknown. So the request is treated as a call, and waits.
   if (facades.length === 0) return undefined
   const path = unescape(head.path)
   const methods = facades.flatMap(facade => ContractRoutes.of(facade).find(head.verb, head.path) ?? [])
   const declared = methods.filter(method => method.http !== undefined)
   const isPage = isNavigation(head)
-  // Only a route with parameters yields to a file, because `/{name}` would hide all files.
+  // A route without parameters takes precedence over a file. A route with parameters does not, because `/{name}` would hide all files.
   if ((isPage ? declared : methods).some(method => !method.path.includes('{'))) return undefined
   const set = assets.at(head.version)
   const file = path.endsWith('/') ? `${path}index.html` : path
@@ -87,14 +88,15 @@ function choosePlain(head: RequestHead, assets: ServedAssets, { facades }: Serve
   if (referring?.files.has(path) === true) return { set: referring, location: pinnedPrefix + referring.id + path }
   const current = findAsset(set, file)
   if (current !== undefined || methods.length > 0 || htmlPath.test(file) || acceptsHtml(head)) return current
-  // Bundlers load some files by absolute URLs that they compute. The hash in such a name identifies the release.
+  // Bundlers load some files by absolute URLs that they compute at run time. Such file names contain a hash, so it is safe to look for them
+  // in earlier releases.
   const earlier = assets.recent().find(each => each.files.has(path))
   return findAsset(earlier, path)
 }
 
-/** Chooses the page for a navigation that names no file. */
+/** Chooses the HTML page for a browser navigation whose path matches no file. */
 function choosePage(set: AssetSet | undefined, path: string): Choice | undefined {
-  // The relative links of a folder's page need the final slash.
+  // Redirect to the path with a trailing slash, which the relative links in the folder's `index.html` need.
   if (set?.files.has(`${path}/index.html`) === true) return { set, location: `${path}/` }
   return findAsset(set, `${path}.html`) ?? findAsset(set, '/index.html')
 }
@@ -104,7 +106,10 @@ function findAsset(set: AssetSet | undefined, path: string): Choice | undefined 
   return set && asset && { set, asset }
 }
 
-/** Returns the release of the stylesheet or worker that has sent a request. The page's import map does not reach their absolute URLs. */
+/**
+ * Returns the assets of the release whose stylesheet or worker has sent a request, according to `Referer`. The page's import map does not
+ * rewrite absolute URLs in such files.
+ */
 function referringSet({ headers: { referer = '' } }: RequestHead, assets: ServedAssets): AssetSet | undefined {
   const [, id] = pinnedPath.exec(URL.parse(referer)?.pathname ?? '') ?? []
   return id === undefined ? undefined : assets.withId(id)

@@ -1,8 +1,8 @@
 let due: Promise<void> | undefined
 
 /**
- * Resolves once the event loop has read from all sockets that are ready. The waiting requests then take each further step together, while
- * its code is in the processor's cache. A single request waits for no other.
+ * Resolves once the event loop has read from all sockets that are ready. The waiting requests then run each later step as a batch, which
+ * makes better use of the CPU cache. A single request does not wait for others to arrive.
  */
 export function nextBatch(): Promise<void> {
   return (due ??= new Promise(resolve =>

@@ -2,7 +2,7 @@ import { isIP, isIPv6, type Server, type Socket } from 'node:net'
 import { fileDescriptorsMax } from '@instar/disk'
 import { isLoopback } from './listen-address.js'
 
-/** The connections that count towards a limit. */
+/** Tracks the connections that count towards a server's connection limit. */
 export interface BoundConnections {
   /** Records that the connection is in use. With `account`, it counts under that name from now on. */
   use(socket: Socket, account?: string): void
@@ -11,20 +11,20 @@ export interface BoundConnections {
 }
 
 /**
- * Limits a server to `max` open connections. Above the limit, the address with the most connections loses the one that was idle longest
- * (decision 16). So one caller can neither exhaust the peer's file descriptors nor lock out the others.
- *
- * @param evict closes that connection
+ * Limits a server to `max` open connections. Above the limit, it evicts the longest-idle connection of the address that has the most
+ * connections (decision 16). So one caller can neither exhaust the peer's file descriptors nor lock out the others.
+ * @param evict closes the evicted connection
  */
 export function boundConnections(
   server: Server,
   max: number,
   evict = (socket: Socket): void => void socket.destroy()
 ): BoundConnections {
-  // A connection can need a second descriptor towards the program, and half of all descriptors remain for the rest of the peer.
+  // Use at most a quarter of the file descriptors. Each connection can need a second one for its upstream, and half must remain for the
+  // rest of the peer.
   const limit = Math.min(max, fileDescriptorsMax() / 4)
   const accounts = new Map<Socket, string>()
-  /** Each set begins with the connection that was idle longest. */
+  /** The sockets of each account, ordered from the least to the most recently used. */
   const sockets = new Map<string, Set<Socket>>()
 
   function add(socket: Socket, account: string): void {
@@ -63,16 +63,16 @@ export function boundConnections(
 }
 
 /**
- * Returns the name under which limits count a caller without a token: its IPv4 address, or its IPv6 network of 64 bits.
- *
- * @param forwardedFor - the header X-Forwarded-For. Only a local proxy is believed, and only the last entry, which that proxy has added.
+ * Returns the key under which limits count a caller without a token: its IPv4 address, or its IPv6 /64 network.
+ * @param forwardedFor - the header X-Forwarded-For. It is trusted only from a local proxy, and only its last entry, which that proxy has
+ *   added.
  */
 export function accountOf(remoteAddress = '', forwardedFor = ''): string {
   const forwarded = forwardedFor.slice(forwardedFor.lastIndexOf(',') + 1).trim()
   const believed = isLoopback(remoteAddress) && isIP(forwarded) !== 0 ? forwarded : remoteAddress
   const address = believed.replace(/^::ffff:(?=\d+\.)/i, '')
   if (!isIPv6(address)) return address
-  // One machine can use all addresses of its network.
+  // One machine can use all addresses of its /64 network, so they share one account.
   const [head = [], tail = []] = address.split('::').map(half => half.split(':').filter(group => group !== ''))
   const groups = [...head, ...Array.from({ length: 8 - head.length - tail.length }, () => '0'), ...tail]
   return `${groups.slice(0, 4).join(':')}::/64`

@@ -15,7 +15,7 @@ export interface Served {
 
 interface ContractIndex {
   readonly ids: Map<number, string>
-  /** The version that takes the calls of each contract. */
+  /** For each contract id, the version that serves its calls. */
   readonly versions: Map<string, number>
 }
 
@@ -33,7 +33,7 @@ export function servedContractId(served: Served, version: number): string {
   return indexContracts(served).ids.get(version) ?? ''
 }
 
-/** Returns the version that now takes the calls for the contract of `version`. It changes with a patch, and with its rollback. */
+/** Returns the version that currently serves the contract of `version`. The result changes when a patch is installed or rolled back. */
 export function followContract(served: Served, version: number): number {
   const { ids, versions } = indexContracts(served)
   return versions.get(ids.get(version) ?? '') ?? version
@@ -55,8 +55,8 @@ function findByFingerprint(served: Served, fingerprint: string): number {
 }
 
 /**
- * Prefers the served version that is nearest to the running one, so that the peer can retire the others. Among versions that are not
- * served, it prefers one that may return, because its callers retry.
+ * Maps each contract to one version. It prefers the served version that is nearest to the running one, so that the peer can retire the
+ * others. If none is served, it prefers a version that may be served later, because callers retry such a version.
  */
 function indexContracts({ routes, running, contractIdOf }: Served): ContractIndex {
   let index = indexes.get(routes)

@@ -25,7 +25,8 @@ export function isCrossOrigin(headers: IncomingHttpHeaders): boolean {
   if (site !== undefined) return site !== 'same-origin' && site !== 'none'
   if (origin === undefined) return false
   const page = URL.parse(origin)
-  // A proxy may rewrite `Host`. A foreign page cannot forge `X-Forwarded-Host`, because that needs a preflight.
+  // Also accept `X-Forwarded-Host`, because a proxy may rewrite `Host`. A cross-origin page cannot forge that header, because it would need
+  // a CORS preflight.
   const hosts = [headers.host, headers['x-forwarded-host']?.toString().split(',')[0]]
   return (
     page === null ||

@@ -1,4 +1,4 @@
-// The steps that HTTP requests and gRPC calls share on their way to the service: routing, waiting during a switch, repeating and counting.
+// The steps that HTTP requests and gRPC calls share on their way to the service: routing, waiting during a switch, retries and health statistics.
 
 import { setTimeout as pause } from 'node:timers/promises'
 import { CallError, isErrorStatus, type CallErrorCode } from '@instar/core'
@@ -30,22 +30,22 @@ export interface DispatcherInit {
   readonly isProgram: () => boolean
   /** Whether the listener's endpoint has the kind `grpc` in the running version. */
   readonly isGrpc?: () => boolean
-  /** Says why requests cannot reach the program, if it lacks the listener's endpoint. */
+  /** Returns the reason why requests cannot reach the program, if the program lacks the listener's endpoint. */
   readonly whyNoEndpoint?: () => string | undefined
   readonly programGate: Pick<ProgramGate, 'enter' | 'opened'>
   readonly rpc: Pick<Rpc, 'router' | 'subscribe'> & { readonly received: Pick<Rpc['received'], 'add'> }
   readonly health: Pick<HealthWatch, 'windowOf' | 'answered' | 'abandoned'>
-  /** Gets the successful reads of a program, for the next replay. */
+  /** Collects a program's successful read requests, which the next rehearsal replays. */
   readonly sample?: { add(request: AdmittedRequest, read: AnsweredRead): void } | undefined
   readonly refuseCommands: () => CallError | undefined
-  /** Without it, the header Idempotency-Key is left to the program. */
+  /** The store of Idempotency-Keys. Without it, the peer leaves the header Idempotency-Key to the program. */
   readonly keys?: KeyStore
   /** Returns monotonic milliseconds. */
   readonly now: () => number
   readonly log: Pick<Logger, 'warn'>
 }
 
-/** Where a read was answered. */
+/** A read request that has succeeded: its route, revision and endpoint, and its payload if it has one. */
 export interface AnsweredRead {
   readonly route: string
   readonly revision: number
@@ -60,15 +60,15 @@ export interface AnsweredRead {
 interface Attempts<T> {
   /** Routes the request, and sends it once. Returns `wait` if the program is being replaced. */
   readonly attempt: (mayHaveRun: boolean) => Promise<T> | 'wait'
-  /** Whether a second run of the request does no harm. */
+  /** Whether the request is idempotent, so that it may run twice. */
   readonly isRepeatable: () => boolean
   /** Whether the request may have run before the first attempt. */
   readonly isRepeat?: boolean | undefined
 }
 
 /**
- * Sends a request, and retries until it is answered. A request that may already have run is resent only once, because it might be
- * crashing the service.
+ * Sends a request, and retries it after transient errors until `holdMs` has passed. A request that may already have run is resent only
+ * once, because it might be crashing the service.
  */
 export async function deliver<T>(
   { now, holdMs, programGate }: DispatcherInit,
@@ -102,7 +102,7 @@ export function targetOf(init: DispatcherInit, exchange: AdmittedRequest, protoc
   const { token, caller, isWebSocket } = exchange
   let { head } = exchange
   try {
-    // A member's request has the contract of the calling release, whatever its header says.
+    // A member's request uses the version of the release that sent it. Its version header is ignored.
     if (exchange.member !== undefined && endpoint === undefined) head = { ...head, version: exchange.member.version() }
     if (head.contract !== undefined) assertNoProgram(init.isProgram())
     const target = endpoint === undefined ? routeRequest(head, served(), settings.version) : runningTarget(served())
@@ -124,7 +124,10 @@ export function targetOf(init: DispatcherInit, exchange: AdmittedRequest, protoc
   }
 }
 
-/** A program would drop a request in the wrong protocol. That counts as its error, so any caller could fail a trial. */
+/**
+ * Rejects an HTTP request to a gRPC endpoint, and the reverse. The program would drop such a request, which counts as a program error, so
+ * any caller could make a trial fail.
+ */
 function assertProtocol({ isGrpc }: DispatcherInit, { method }: Target, protocol: 'http' | 'grpc'): void {
   const needsGrpc = method === undefined ? isGrpc?.() === true : method.grpc !== undefined
   if (needsGrpc === (protocol === 'grpc')) return
@@ -137,17 +140,16 @@ function assertProtocol({ isGrpc }: DispatcherInit, { method }: Target, protocol
 /** Returns the name under which trials and replays group a request: its declared method, or else its verb and the pattern of its path. */
 function routeOf({ endpoint, isGrpc }: DispatcherInit, { head }: AdmittedRequest, { method }: Target): string {
   if (method !== undefined) return method.name
-  // The path of a gRPC call names only its method.
+  // The path of a gRPC call is only its method name, so it needs no pattern.
   const route =
     isGrpc?.() === true ? head.path.replace(/[^\w./]/g, '').slice(0, 200) : `${head.verb} ${toPattern(head.path)}`
   return endpoint === undefined ? route : `${endpoint}: ${route}`
 }
 
 /**
- * Begins to count a request that is piped to the program. Returns the functions through which the pipe reports. `onStatus` takes an HTTP
- * status, and what that means for a calling member.
- *
- * @throws CallError if the request is no read, and the peer refuses commands
+ * Starts to track a request that is piped to the program, for metrics and health. Returns the callbacks through which the pipe reports.
+ * `onStatus` takes the HTTP status, and the outcome for the error rate of a calling member.
+ * @throws CallError if the request is not a read, and the peer refuses commands
  */
 export function countPiped(
   init: DispatcherInit,
@@ -167,7 +169,7 @@ export function countPiped(
   // The name may reach other peers in a failure report, so it leaves out the request's path.
   const method = target.method?.name ?? head.verb
   const call = { revision: target.revision, method, caller, route: routeOf(init, exchange, target) }
-  // A program may refuse all of the peer's own checks, which must not make a trial inconclusive.
+  // Leave the peer's own listener checks out of the health statistics. A program may reject all of them, which must not make a trial inconclusive.
   const window = exchange.isOwnCheck ? undefined : health.windowOf(call)
   const sentMs = now()
   return {
@@ -196,12 +198,15 @@ async function waitFor(gate: DispatcherInit['programGate'], exchange: AdmittedRe
   clearTimeout(timer)
 }
 
-/** Returns the error for a request that no program can take now. */
+/** Creates the `Upgrading` error for a request that arrives while the program is being replaced or restarted. */
 export function notRunning(): CallError {
   return new CallError('Upgrading', { message: 'The program is being replaced or restarted.', retryAfterMs: 50 })
 }
 
-/** `Upgrading` has a `reason` if committed code has failed. Each attempt would then repeat the command's outside effects, and fail again. */
+/**
+ * Whether a retry may succeed. An `Upgrading` error with a `reason` is not transient: it means that committed code has failed. Each retry
+ * would repeat the command's external side effects, and fail again.
+ */
 function isTransient(thrown: unknown): thrown is CallError {
   if (!(thrown instanceof CallError)) return false
   return thrown.code === 'Unreachable' || (thrown.code === 'Upgrading' && thrown.detail.reason === undefined)

@@ -28,7 +28,7 @@ const queryVerbs = new Set(['PROPFIND', 'REPORT', 'QUERY'])
 const sampledBodyBytesMax = 16 * 1024
 
 /**
- * Answers authorized HTTP requests. A request for the running version of a program is piped to that program. Any other request becomes a
+ * Dispatches authorized HTTP requests. A request for the running version of a program is piped to that program. Any other request becomes a
  * method call in the host process.
  *
  * While the program is being replaced, requests wait. They are then routed again, because their version may now be served by a simulation
@@ -44,7 +44,7 @@ export class Dispatcher {
     this.#idempotency = init.keys && new Idempotency(init.keys, init.limits, init.log)
   }
 
-  /** @throws CallError, Refusal */
+  /** Routes a request, and sends its response. @throws CallError, Refusal */
   async answer(exchange: Exchange): Promise<void> {
     const { verb, path, headers } = exchange.head
     if (path === openApiPath && safeVerbs.has(verb) && this.#init.endpoint === undefined)
@@ -70,7 +70,10 @@ export class Dispatcher {
     this.#connections?.close()
   }
 
-  /** A public program may have its own meaning for Idempotency-Key. The peer handles the header only on routes that a contract declares. */
+  /**
+   * Whether the peer ignores the Idempotency-Key of a public request, because the program may have its own meaning for it. For public
+   * callers, the peer handles the header only on routes that a contract declares.
+   */
   #leavesKeyToProgram({ isPublic, head: { verb, path } }: Exchange): boolean {
     const { isProgram, served } = this.#init
     if (!isPublic || !isProgram()) return false
@@ -135,7 +138,7 @@ export class Dispatcher {
     })
   }
 
-  /** Leaves out redirects, because a GET that redirects is often an action, such as a login by a link. */
+  /** Records a successful read for the replay. Redirects are left out, because a GET that redirects often has side effects, such as a login link. */
   #maybeSample(exchange: Exchange, { method, revision }: Target, route: string, status = 0): void {
     const { sample, endpoint } = this.#init
     const { verb } = exchange.head
@@ -162,7 +165,7 @@ export class Dispatcher {
     const header = keyed?.session === undefined ? plain : { ...plain, ...keyed, seq: 1, doneBelow: 1 }
     const contractId = exchange.head.contract && servedContractId(this.#init.served(), version)
     const answer = await answerOf(callHost(rpc.router, exchange, header, args), method, version, contractId)
-    // The peer itself answers a translator's `Failed` with 422.
+    // Status 422 is the peer's own response to a translator's `Failed` error, so it does not count as an error of the caller.
     exchange.report(answer.status === 422 ? 'ok' : outcomeOfStatus(answer.status, target), method.name)
     if (isProgram()) this.#maybeSample(exchange, target, method.name, answer.status)
     exchange.reply(answer)
@@ -170,7 +173,7 @@ export class Dispatcher {
   }
 
   /**
-   * Opens a session, in which the host stores each command's answer atomically with its effects (§12). Returns undefined if the service is
+   * Opens a session, in which the host stores each command's result atomically with its effects (§12). Returns undefined if the service is
    * a program, because a program cannot do that.
    */
   async #openSession(exchange: Exchange): Promise<string | undefined> {

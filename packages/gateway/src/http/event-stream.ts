@@ -9,27 +9,27 @@ import { toJsonText } from './reply.js'
 export interface EventStreamInit {
   readonly exchange: Exchange
   readonly subscribe: Subscribe
-  /** All requests have this version. */
+  /** The version that all subscriptions of the stream call. */
   readonly version: number
   readonly requests: readonly WatchRequest[]
-  /** Present for the client over fetch. Each event then names the index of its request, and each error is an event. */
+  /** Present if the caller is `@instar/client/fetch`. Each event then carries the index of its subscription, and errors are sent as events. */
   readonly contractId: string | undefined
-  /** Returns the version to which the subscriptions must move, or else the given one. */
+  /** Returns the version to which the subscriptions must move, or the given version if they stay. */
   readonly follow: (version: number) => number
 }
 
 /** One watched query of a stream. */
 interface Feed {
   readonly request: WatchRequest
-  /** Follows the name of each event. */
+  /** The text that is appended to the name of each event: the query's index in a shared stream, otherwise empty. */
   readonly suffix: string
   subscription?: Subscription
   sent?: WatchResult
-  /** Whether the next result is the first of another version, and may therefore equal `sent`. */
+  /** Whether the feed has just moved to another version. Its next result may then be a duplicate of `sent`. */
   hasMoved?: boolean
 }
 
-/** Compression and nginx's buffer would both hold events back. */
+/** These headers turn off compression and nginx's buffering, which would both delay events. */
 const streamHeaders = [
   'content-type',
   'text/event-stream',
@@ -43,11 +43,14 @@ const taggedEvents = new WeakMap<WatchResult, Buffer>()
 /** Up to this size, copying an event costs less than a second write. */
 const copiedBytesMax = 4000
 
-/** Writes the results of subscriptions as server-sent events. It takes a result only while the socket accepts more bytes. */
+/**
+ * Writes the results of subscriptions as server-sent events. It respects backpressure, and takes a result only while the socket accepts
+ * more bytes.
+ */
 export class EventStream {
   readonly #init: EventStreamInit
   readonly #feeds = new Set<Feed>()
-  /** The feeds whose deliveries wait for the socket, oldest first. */
+  /** The feeds that have a result ready and wait for the socket to drain, oldest first. */
   readonly #waiting = new Set<Feed>()
   readonly #isShared: boolean
   #version: number
@@ -64,12 +67,12 @@ export class EventStream {
     for (const feed of this.#feeds) this.#subscribe(feed)
   }
 
-  /** The bytes that have waited for the caller since before the last `tick`. */
+  /** The size of the response's write buffer, if nothing was written since the last `tick`. Otherwise 0. */
   get stalledBytes(): number {
     return this.#quietMs > 0 ? this.#init.exchange.response.writableLength : 0
   }
 
-  /** Follows the contract to another version, and sends a heartbeat if one is due. */
+  /** Moves the subscriptions if another version now serves their contract, and sends a heartbeat if one is due. */
   tick(elapsedMs: number, heartbeatMs: number): void {
     this.#quietMs += elapsedMs
     if (this.#feeds.size === 0) return
@@ -136,7 +139,7 @@ export class EventStream {
     const event = encodeEvent(result, this.#isShared)
     if (event instanceof CallError) return this.#fail(feed, event)
     if (!this.#init.exchange.response.headersSent) this.#begin()
-    // A reset has no id. So a caller that loses the following result gets the reset again.
+    // A reset event has no id. So if the caller disconnects before the next result, it gets the reset again when it reconnects.
     if (isReset) this.#write(`event: reset${feed.suffix}\ndata: null\n\n`)
     if (!this.#isShared) return this.#write(event)
     const name = Buffer.from(`event: message${feed.suffix}\n`)
@@ -167,8 +170,8 @@ export class EventStream {
 }
 
 /**
- * Returns an empty stream in place of a temporary error, because an EventSource gives up after any status but 200. Returns undefined for
- * other errors, and for verbs that an EventSource does not use.
+ * Converts a temporary error to an empty event stream with status 200, so that an EventSource reconnects. It would give up after any other
+ * status. Returns undefined for other errors, and for verbs that an EventSource does not use.
  */
 export function toReconnection(verb: string | undefined, error: unknown): Answer | undefined {
   if (verb !== 'GET' || !(error instanceof CallError) || !isTemporary(error)) return undefined
@@ -176,19 +179,22 @@ export function toReconnection(verb: string | undefined, error: unknown): Answer
   return { status: 200, headers: streamHeaders, body }
 }
 
-/** An event has no header Retry-After, so a field marks a temporary error. */
+/** Formats an error as the data of an event. An event cannot have a Retry-After header, so the field `retryAfterMs` marks a temporary error. */
 function toProblemData(error: CallError): string {
   const problem = JSON.parse(Buffer.from(toProblem(error).body).toString()) as object
   return JSON.stringify(isTemporary(error) ? { ...problem, retryAfterMs: error.detail.retryAfterMs ?? 0 } : problem)
 }
 
 function isTemporary({ code, detail }: CallError): boolean {
-  // The query would crash the host again after each ban.
+  // Do not let the caller retry a banned query. It would crash the host again whenever the ban expires.
   if (code === 'MethodBanned') return false
   return isRetryable(code) || code === 'DeadlineExceeded' || detail.retryAfterMs !== undefined
 }
 
-/** An EventSource has no jitter of its own. No empty line follows, because some clients would then forget their last id. */
+/**
+ * Formats the `retry` field with random jitter, because an EventSource adds none. No empty line follows the field, because some clients
+ * would then lose their last event id.
+ */
 function toRetryField(afterMs = 0): string {
   return `retry: ${Math.round(Math.max(afterMs, 1000) + 1000 * Math.random())}\n`
 }

@@ -19,11 +19,11 @@ type Init = DispatcherInit & { readonly access: Pick<Access, 'tokenWithKey'> }
 const acceptsEvents = /^text\/event-stream\s*($|[,;])/i
 const tickMsMax = 1000
 
-/** Turns the requests of one listener into subscriptions, and keeps their streams. */
+/** Turns the server-sent event requests of one listener into subscriptions, and manages their open streams. */
 export class EventStreams {
   readonly #init: Init
   readonly #open = new Map<Exchange, { readonly stream: EventStream; stalledBytes: number }>()
-  /** Streams have their own share of the memory, so that they cannot starve commands. */
+  /** Streams have a separate memory quota, so that they cannot starve commands. */
   readonly #memory: Quota
   #ticking: NodeJS.Timeout | undefined
   #isStopped = false
@@ -33,7 +33,7 @@ export class EventStreams {
     this.#memory = new Quota('bytes in event streams', init.limits.streamBytesMax)
   }
 
-  /** Whether a request asks a class for server-sent events. A program sends its own. */
+  /** Whether the request is for server-sent events from a class. Always false for a program, which serves its own event streams. */
   isRequested({ method, headers: { accept = '' } }: IncomingMessage): boolean {
     const { isProgram, endpoint } = this.#init
     return acceptsEvents.test(accept) && method !== 'HEAD' && endpoint === undefined && !isProgram()
@@ -47,12 +47,13 @@ export class EventStreams {
   async maybeStart(exchange: Exchange): Promise<boolean> {
     const init = this.#init
     const { head } = exchange
-    // The client over fetch lists all its watches in one request. `subscribe` checks the token's scope for each of them.
+    // `@instar/client/fetch` lists all its watched queries in one request. `subscribe` checks the token's scope for each of them.
     if (head.contract !== undefined && head.path === '/' && head.headers['instar-method'] === undefined) {
       const queries = parseWatchedQueries((await exchange.readAll(init.limits.jsonBytesMax)).toString())
       const served = init.served()
       const at = chooseVersion(served, findRequestedVersion(served, head))
-      // This request passes a proxy's rules for the paths of queries. So only a class that is made for browsers takes it.
+      // This request goes to `/`, so it bypasses any rules that a reverse proxy has for the paths of queries. So only a class that is made
+      // for browsers accepts it.
       const isForBrowsers = init.assets?.() !== undefined || served.facades.some(each => each.usesHeaders)
       if (!isForBrowsers || exchange.member !== undefined)
         throw new CallError('UnknownMethod', {
@@ -65,7 +66,7 @@ export class EventStreams {
       attempt: () => Promise.resolve(targetOf(init, exchange, 'http')),
       isRepeatable: () => true
     })
-    // A peer that has just joined learns only now that its service is a program.
+    // Check again: a peer that has just joined may have learnt during the wait that its service is a program.
     if (init.isProgram() || exchange.isWebSocket) return false
     const { method } = target
     if (method?.kind !== 'query') return false
@@ -123,7 +124,7 @@ export class EventStreams {
       authorize,
       lastEventId,
       header: callHeader(at, method, limits.callMs),
-      // The copy releases the encoder's large buffer.
+      // Copy the bytes, so that the encoder's large buffer can be garbage collected.
       args: new Uint8Array(encodeArguments(method, args))
     }))
   }

@@ -56,7 +56,7 @@ export class Exchange extends AdmittedRequest {
           else reject(refusal)
         }
         const onData = (part: Buffer): void => {
-          // Join the parts if there are many tiny ones, because each buffer has a memory overhead.
+          // Join the chunks if there are many tiny ones, because each buffer has a memory overhead.
           if (this.#parts.push(part) > 1024) this.#parts = [Buffer.concat(this.#parts)]
           this.hold(part.byteLength)
           const refusal = this.memoryRefusal()
@@ -81,7 +81,7 @@ export class Exchange extends AdmittedRequest {
     writeHead(this.response, this.init.settings, status, headers)
   }
 
-  /** Sets the headers of a response whose status and body a library writes. */
+  /** Sets only the response headers, for a response whose status and body are written by a library. */
   setHeaders(headers: readonly string[]): void {
     this.canRepeat = false
     setHeaders(this.response, this.init.settings, headers)

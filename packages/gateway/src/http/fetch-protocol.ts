@@ -1,4 +1,4 @@
-// The requests of `@instar/client/fetch` name a contract in place of a version, and carry tagged JSON in both directions.
+// The HTTP protocol of `@instar/client/fetch`. Its requests name a contract instead of a version. Requests and responses use tagged JSON.
 
 import { CallError } from '@instar/core'
 import { parseTaggedJson, watchesPerStreamMax, type WatchedQuery } from '@instar/simulator-runtime/web'
@@ -25,20 +25,30 @@ export function parseWatchedQueries(body: string): WatchedQuery[] {
   }
 }
 
-/** A program cannot read tagged JSON. @throws CallError Disallowed */
+/**
+ * Rejects a request of `@instar/client/fetch` if the service is a program, because a program cannot read tagged JSON.
+ * @throws CallError Disallowed
+ */
 export function assertNoProgram(isProgram: boolean): void {
   const message = 'This service is a program, and @instar/client/fetch calls only classes: use fetch itself.'
   if (isProgram) throw new CallError('Disallowed', { message })
 }
 
-/** A parameter can select another route, as `new` does in `/notes/{id}`. @throws CallError InvalidInput */
+/**
+ * Checks that the path leads to the method that the client meant. A path parameter can select another route: the id `new` turns
+ * `/notes/{id}` into `/notes/new`.
+ * @throws CallError InvalidInput
+ */
 export function assertIntendedMethod({ headers, path }: RequestHead, { method }: Target): void {
   if (method === undefined || headers['instar-method'] === encodeURIComponent(method.name)) return
   const message = `The path ${path.slice(0, 200)} belongs to the method ${method.name}: pass another path parameter.`
   throw new CallError('InvalidInput', { message })
 }
 
-/** Adds the headers that the client needs. A page cannot read `Set-Cookie` itself. */
+/**
+ * Adds the response headers that `@instar/client/fetch` needs. `instar-sets-cookies` is among them, because a page cannot read `Set-Cookie`
+ * itself.
+ */
 export function toFetchAnswer(answer: Answer, contractId: string): Answer {
   const cookies = valueOf(answer.headers, 'set-cookie') === undefined ? [] : ['instar-sets-cookies', 'true']
   return { ...answer, headers: [...answer.headers, 'instar-contract', contractId, ...cookies] }

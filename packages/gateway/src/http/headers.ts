@@ -3,7 +3,7 @@ import { randomUUID } from 'node:crypto'
 /** The secret value of the header `instar-check`, which marks the requests of this process to its own listeners. It grants no access. */
 export const ownCheckMark = randomUUID()
 
-/** Headers that are never forwarded: those that describe one connection (RFC 9110, 7.6.1), and those that only the peer may set. */
+/** Headers that are never forwarded: hop-by-hop headers (RFC 9110, 7.6.1), and those that only the peer may set. */
 export const ownHeaders: ReadonlySet<string> = new Set([
   'connection',
   'keep-alive',

@@ -49,7 +49,10 @@ export async function callHost(
   return isForeign ? result.catch(explainForeign) : result
 }
 
-/** The host refuses a foreign page's command or flow if its class uses headers. */
+/**
+ * If a class uses headers, the host rejects commands and flows from a cross-origin page. This rethrows that rejection as `Forbidden`, with
+ * advice.
+ */
 function explainForeign(thrown: unknown): never {
   if (!(thrown instanceof CallError) || thrown.code !== 'NotAdmitted' || thrown.detail.executed !== 'no') throw thrown
   throw new Refusal(
@@ -58,7 +61,7 @@ function explainForeign(thrown: unknown): never {
   )
 }
 
-/** Wraps a call with its HTTP verb and headers, lets `pass` bring it to a host, and unwraps the result. @throws CallError */
+/** Wraps a call in an envelope with its HTTP verb and headers, sends it to a host with `pass`, and unwraps the result. @throws CallError */
 export async function callInEnvelope(
   call: { method: string; args: readonly unknown[]; verb: string; headers: readonly string[]; isForeign?: boolean },
   pass: (envelope: Uint8Array) => Promise<Uint8Array>
@@ -70,16 +73,16 @@ export async function callInEnvelope(
     head = { status, headers }
     return result
   }
-  // The listener has limited the body already. Its encoded form can be slightly larger.
+  // No size limit applies here. The listener has already limited the body, and the encoded arguments can be slightly larger.
   const value = await callWithValues(call.method, call.args, send, Infinity)
   return { value, ...head }
 }
 
 /**
- * Waits for a call, and converts its result to an HTTP response. The service's own errors (`Failed`) become responses too. @throws
- * CallError
+ * Waits for a call, and converts its result to an HTTP response. The service's own errors (`Failed`) become responses too.
+ * @throws CallError
  *
- * @param contractId present for the client over fetch
+ * @param contractId present if the caller is `@instar/client/fetch`
  */
 export async function answerOf(
   call: Promise<HostResult>,
@@ -101,7 +104,7 @@ function toTaggedSuccess({ value, headers }: HostResult): Answer {
 
 function toSuccess({ value, status, headers }: HostResult, { http }: RoutedMethod): Answer {
   const passed = without(headers, bodyHeaders)
-  // Only `ctx.redirect` gives a success such a status.
+  // A successful call has a status of 300 or more only if it used `ctx.redirect`.
   if (status !== undefined && status >= 300) return { status, headers: passed, body: new Uint8Array() }
   if (value === undefined) return { status: http?.status ?? status ?? 204, headers: passed, body: new Uint8Array() }
   return {

@@ -16,11 +16,11 @@ export interface Keyed {
 
 interface KeyedRequest {
   readonly openSession: () => Promise<string | undefined>
-  /** Sends the request and answers the caller. Returns the response if it can be stored for retries. */
+  /** Sends the request and responds to the caller. Returns the response if it can be stored for retries. */
   readonly send: (keyed: Keyed) => Promise<Answer | undefined>
 }
 
-/** The time that a retry may have spent on its way, in addition to the age that it states. */
+/** A margin for the time that a retry spends in transit. It is added to the age in the retry's header `instar-retry-age`. */
 const transitMs = 10_000
 const secretKey = /^[\da-f]{32}$/
 
@@ -40,7 +40,7 @@ export class Idempotency {
     this.#log = log
   }
 
-  /** Answers a request with an Idempotency-Key. A retry waits until the first request has finished. @throws CallError, Refusal */
+  /** Handles a request with an Idempotency-Key. A retry waits until the first request has finished. @throws CallError, Refusal */
   async answer(exchange: Exchange, givenKey: string, request: KeyedRequest): Promise<void> {
     if (givenKey === '') throw new CallError('InvalidInput', { message: 'The Idempotency-Key is empty: send a UUID.' })
     const fingerprint = fingerprintOf(exchange, givenKey, await exchange.readAll(this.#limits.jsonBytesMax))
@@ -96,7 +96,10 @@ export class Idempotency {
     }
   }
 
-  /** All public callers share one ring of keys, so a flood can evict a key between two attempts. */
+  /**
+   * Rejects a retry whose key may have been evicted. All public callers share one ring buffer of keys, so a flood of requests can evict a
+   * key between two attempts.
+   */
   #assertNotEvicted({ caller, head }: Exchange): void {
     const age = head.headers['instar-retry-age']
     if (age === undefined || !this.#store.hasEvictedWithin(caller, Number(age) + transitMs)) return
@@ -131,7 +134,8 @@ function fingerprintOf(
   key: string,
   body: Buffer
 ): string {
-  // A browser's cookies can change between two attempts, as in a login. The random key of the client over fetch is a credential itself.
+  // For `@instar/client/fetch`, leave out the credentials, because cookies can change between two attempts, as in a login. That client's
+  // random key cannot be guessed, so it serves as a credential.
   const owner = contract && secretKey.test(key) ? [contract.fingerprint] : [headers.authorization, headers.cookie]
   const head = JSON.stringify([verb, url, version, ...owner])
   return createHash('sha256').update(head).update(body).digest('base64url')

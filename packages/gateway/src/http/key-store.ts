@@ -3,7 +3,7 @@ import { InstarError } from '@instar/core'
 import { ReopeningDatabase } from '@instar/disk/level'
 import type { Answer } from './problem.js'
 
-/** What the peer knows about the request with one Idempotency-Key. */
+/** The stored record of one Idempotency-Key: the request's hash and, once it is known, the response. */
 export interface KeyRecord {
   /** A hash of the request. It reveals whether the key is reused for a different request. */
   readonly fingerprint: string

@@ -12,9 +12,9 @@ export const defaultHttpLimits = {
   requestsMax: 8192,
   /** The maximum total size of the arguments and unread events of subscriptions. One caller can use at most half. */
   streamBytesMax: 256 * mebibyte,
-  /** A stream of subscriptions gets a comment after this long without an event, so that proxies and clients keep it open. */
+  /** After this long without an event, a subscription stream sends a comment line as a heartbeat, so that proxies and clients keep it open. */
   heartbeatMs: 15_000,
-  /** The maximum number of open connections. Above the limit, the caller with the most loses the one that was idle longest. */
+  /** The maximum number of open connections. Above the limit, the longest-idle connection of the caller with the most connections is closed. */
   connectionsMax: 16_384,
   /** The maximum number of connections that have not sent an authorized request yet. */
   unknownConnectionsMax: 1024,
@@ -29,13 +29,13 @@ export const defaultHttpLimits = {
   stallMs: 65_000,
   /** The deadline of a call in the host process. */
   callMs: 60_000,
-  /** How long a stopping peer waits for open requests. */
+  /** How long a stopping peer waits for open requests to drain. */
   stopMs: 2000,
   /** The number of Idempotency-Keys that the peer keeps for each caller. */
   keysMax: 50_000,
   /** The maximum size of a response body that is stored for an Idempotency-Key. */
   keptBytesMax: 8 * 1024,
-  /** The total size of the larger responses that the peer keeps in memory for the retries of the client over fetch. */
+  /** The maximum total size of the responses above `keptBytesMax` that the peer caches in memory for retries of `@instar/client/fetch`. */
   recentBytesMax: 16 * mebibyte
 }
 

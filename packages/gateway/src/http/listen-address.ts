@@ -8,7 +8,7 @@ export interface ListenAddress {
   readonly port: number
 }
 
-/** Each server's name in messages, its example port, and the option that moves it. */
+/** For each kind of server: its name in error messages, an example port, and the option that sets its address. */
 const servers = {
   metrics: { subject: 'Metrics', object: 'its metrics', port: 9464, flag: '--set metrics=<address>' },
   http: { subject: 'HTTP', object: 'HTTP', port: 8080, flag: '--http' },

@@ -20,36 +20,36 @@ import type { Access } from '../access/access.js'
 
 export interface ListenerInit extends DispatcherInit {
   readonly access: Access
-  /** Serves the connections that begin with the preface of HTTP/2. The listener looks for that preface only while `isExpected` is true. */
+  /** Serves the connections that begin with the HTTP/2 preface. The listener checks for that preface only while `isExpected` returns true. */
   readonly http2?: {
     readonly isExpected: () => boolean
     readonly serve: (socket: Socket, admission: Admission, init: DispatcherInit) => Http2Connection
   }
 }
 
-/** A listener's checks and limits, for the requests of one connection. */
+/** Applies a listener's authorization and limits to the requests of one connection. */
 export interface Admission {
-  /** @throws Refusal, CallError NotYet */
+  /** Checks the credentials of a request. @throws Refusal, CallError NotYet */
   authorize(head: RequestHead): AdmittedInit
-  /** Counts an open request. Call `leave` at its end, even after a refusal. @throws CallError Busy */
+  /** Counts a request as open. Call `leave` when the request ends, even if this method throws. @throws CallError Busy */
   enter(request: AdmittedRequest): void
   leave(request: AdmittedRequest): void
-  /** Returns the error that the caller gets. Logs any error that is the peer's own mistake. */
+  /** Converts a thrown value to the error that the caller gets. Logs unexpected errors, which are bugs of the peer. */
   errorOf(thrown: unknown): CallError | Refusal
 }
 
-/** A connection that carries many requests at once. */
+/** An HTTP/2 connection, which multiplexes many requests. */
 export interface Http2Connection {
   /** Ends the requests whose token is no longer valid. */
   checkTokens(access: Pick<Access, 'tokenWithKey'>): void
-  /** Takes no new requests, and closes when the open ones have ended. */
+  /** Drains the connection: accepts no new requests, and closes when the open ones have ended. */
   close(): void
 }
 
 const checkTokensEveryMs = 1000
 
 interface Connection {
-  /** The request that is being answered. */
+  /** The request that is being handled. */
   exchange: Exchange | undefined
   /** The number of pipelined requests that are queued behind the current one. */
   pipelined: number
@@ -58,7 +58,7 @@ interface Connection {
   http2?: Http2Connection
 }
 
-/** The HTTP server for callers of the service. It limits connections and checks tokens. The `Dispatcher` answers the requests. */
+/** The HTTP server for callers of the service. It limits connections and checks tokens. The `Dispatcher` handles the requests. */
 export class Listener {
   readonly #init: ListenerInit
   readonly #server: Server
@@ -89,7 +89,7 @@ export class Listener {
       // Allow only the WebSocket protocol upgrade. Others, such as h2c, could tunnel further requests that bypass the token's scope.
       shouldUpgradeCallback: ({ method, headers }) => method === 'GET' && headers.upgrade?.toLowerCase() === 'websocket'
     }))
-    // Node's server reads from each connection at once. So it gets only those that cannot be HTTP/2.
+    // Node's HTTP/1.1 server starts to read as soon as it gets a connection. So detach its handler, and pass it only connections that are not HTTP/2.
     const [speakHttp] = server.listeners('connection') as [(socket: Socket) => void]
     server
       .off('connection', speakHttp)
@@ -106,7 +106,11 @@ export class Listener {
     this.#unrevoked = init.access.unrevoked()
   }
 
-  /** Returns the URL of the listener. @param setting how the operator moves it @throws InstarError PortInUse, BadConfig */
+  /**
+   * Starts listening, and returns the URL of the listener.
+   * @param setting the option that sets the address, for error messages
+   * @throws InstarError PortInUse, BadConfig
+   */
   async start(setting?: string): Promise<string> {
     const at = parseListenAddress(this.#init.settings.address, 'http')
     const url = await listenAt(this.#server, at, 'http', this.#init.endpoint, setting)
@@ -117,14 +121,14 @@ export class Listener {
 
   /** Serves a connection from the program of a member. A listener for members needs no `start`. */
   acceptMember(member: MemberConnection): void {
-    // It has all that Node's server and this class use of a socket.
+    // The cast is safe: a tunnel socket has all members of `Socket` that Node's server and this class use.
     const socket = member.socket as unknown as Socket
     if (this.#server.listenerCount('clientError') === 0) this.#server.on('clientError', this.#onMemberError)
     this.#server.emit('connection', socket)
     this.#connections.set(socket, { exchange: undefined, pipelined: 0, member })
   }
 
-  /** Node's own answer to a malformed request would not count for the member that has sent it. */
+  /** Responds to a malformed request with 400, and records it in the calling member's error rate. Node's default handler would not record it. */
   readonly #onMemberError = (error: Error, socket: Socket): void => {
     const { member, exchange } = this.#connections.get(socket) ?? {}
     const code = errorCodeOf(error)
@@ -134,11 +138,11 @@ export class Listener {
     socket.end('HTTP/1.1 400 Bad Request\r\nConnection: close\r\n\r\n', () => socket.destroy())
   }
 
-  /** Gives open requests a short time to end, and then closes all connections. */
+  /** Drains open requests for a short time, and then closes all connections. */
   async stop(): Promise<void> {
     this.#isStopped = true
     this.#streams.stop()
-    // Node's server knows only the connections that it has accepted itself.
+    // Node's `server.close` covers only connections that the server has accepted itself, so the connections of members are closed here.
     const ofMembers = [...this.#connections].filter(([, { member }]) => member !== undefined)
     const closed = ofMembers.map(([socket]) => new Promise(resolve => socket.once('close', resolve)))
     for (const [socket, { exchange, http2 }] of ofMembers) if ((exchange ?? http2) === undefined) socket.destroySoon()
@@ -162,7 +166,7 @@ export class Listener {
         speakHttp()
         return void socket.resume()
       }
-      // A gRPC client keeps an idle connection for hours. TCP keepalive detects one that has vanished.
+      // A gRPC client keeps an idle connection for hours. TCP keepalive detects a client that has vanished.
       socket.setKeepAlive(true, limits.stallMs)
       connection.http2 = http2.serve(socket, this.#admissionOf(socket, connection), this.#init)
     })
@@ -199,7 +203,7 @@ export class Listener {
     try {
       response.assignSocket(socket)
     } catch {
-      // The answer to an earlier request still uses the connection.
+      // The response to an earlier request still uses the connection.
       socket.destroy()
     }
     if (connection === undefined || socket.destroyed) return
@@ -242,7 +246,10 @@ export class Listener {
     else response.on('close', release)
   }
 
-  /** Returns the `Exchange` of an authorized request. Answers all other requests itself, and returns undefined for them. */
+  /**
+   * Returns the `Exchange` of an authorized request. For a CORS preflight or a rejected request, it sends the response itself, and returns
+   * undefined.
+   */
   #admit(response: ServerResponse, isWebSocket: boolean, member: MemberConnection | undefined): Exchange | undefined {
     const { settings } = this.#init
     const { req: request } = response
@@ -262,7 +269,8 @@ export class Listener {
   #authorize(socket: Socket, head: RequestHead, member: MemberConnection | undefined): AdmittedInit {
     const { settings, access } = this.#init
     const { remoteAddress } = socket
-    // A member needs no token. But a browser on its machine can reach the address that its program calls.
+    // A member needs no token. But a browser on the member's machine can reach the same loopback address as its program, so reject
+    // cross-site requests.
     if (member !== undefined)
       assertNotForeign(head.headers, settings, ' The addresses of members are only for programs.')
     const token = member === undefined ? authenticate(head, remoteAddress, settings, access) : undefined
@@ -304,19 +312,19 @@ export class Listener {
   #onSilence(socket: Socket): void {
     const request = this.#connections.get(socket)?.exchange?.request
     const isWaiting = request !== undefined && (request.complete || request.readableFlowing !== true)
-    // Without a clean end, a member would pass a reset on to its program.
+    // Close an idle connection cleanly. Otherwise a calling member would forward a connection reset to its program.
     if (request === undefined && socket.writableLength === 0) socket.destroySoon()
     else if (!isWaiting || socket.writableLength > 0) this.#cut(socket)
     // TCP keepalive detects a caller that vanishes while a stream is quiet.
     else socket.setKeepAlive(true, this.#init.limits.stallMs).setTimeout(this.#init.limits.stallMs)
   }
 
-  /** Ends the open requests and streams whose token is no longer valid, and deletes the stored answers of revoked tokens. */
+  /** Ends the open requests and streams whose token is no longer valid, and deletes the stored responses of revoked tokens. */
   #checkTokens(): void {
     const { access, keys, log } = this.#init
     for (const [socket, { exchange, http2 }] of this.#connections) {
       http2?.checkTokens(access)
-      // A subscription checks its token itself, and ends with the reason.
+      // Skip subscriptions: each checks its own token, and ends with an error that gives the reason.
       if (exchange?.token === undefined || this.#streams.has(exchange)) continue
       if (access.tokenWithKey(exchange.token.key) instanceof CallError) this.#cut(socket)
     }
@@ -332,7 +340,10 @@ export class Listener {
   }
 }
 
-/** Reads the first bytes of a connection, and puts them back. The socket is then paused. No method of HTTP/1.1 begins like the preface. */
+/**
+ * Peeks at the first bytes of a connection to detect the HTTP/2 preface, and leaves the socket paused. Three bytes are enough, because no
+ * HTTP/1.1 method begins with `PRI`.
+ */
 function awaitPreface(socket: Socket, timeoutMs: number, onKnown: (isHttp2: boolean) => void): void {
   const giveUp = (): void => void socket.destroy()
   const timer = setTimeout(giveUp, timeoutMs)

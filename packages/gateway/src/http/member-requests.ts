@@ -6,25 +6,26 @@ import { toProblem } from './problem.js'
 import { reply } from './reply.js'
 import type { Target } from './route-request.js'
 
-/** With these statuses, a server says that it cannot understand a request. */
+/** The statuses with which a server rejects a malformed request. */
 const invalidStatuses = new Set([400, 405, 411, 415, 422])
 
 /**
- * Returns what a program's status means for the error rate of the calling member, or undefined if the call does not count. 404 is an error
- * only if the contract declares routes and the request matches none of them, because it can also mean that a record is missing.
+ * Classifies a program's HTTP status for the error rate of the calling member. Returns undefined if the call does not count. 404 can also
+ * mean that a record is missing. So it is an error only if the contract declares routes and the request matches none of them.
  */
 export function outcomeOfStatus(status: number, { contract, method }: Target): CallOutcome | undefined {
-  // As for classes, a receiver that is absent or busy, or that disallows the call, says nothing about the caller.
+  // A receiver that is unavailable or busy, or that disallows the call, is no evidence of a fault in the caller. Calls between classes
+  // follow the same rule.
   if (status === 429 || status > 500) return undefined
   if (invalidStatuses.has(status)) return 'InvalidInput'
   if (status === 404 && method === undefined && contract.methods.length > 0) return 'UnknownMethod'
   return status === 500 ? 'OutOfContract' : 'ok'
 }
 
-/** A program that has connected gets this long to send its request. */
+/** How long a rejected connection waits for the program's request before it is closed. */
 const refusedMs = 10_000
 
-/** Returns a function that answers the first request on a connection with an error, and then closes the connection. */
+/** Returns a function that responds to the first request on a connection with an error, and then closes the connection. */
 export function createRefuser(): (socket: Socket, error: CallError) => void {
   const errors = new WeakMap<Socket, CallError>()
   const server = createServer((request, response) => {

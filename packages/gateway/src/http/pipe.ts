@@ -14,7 +14,7 @@ export interface PipeInit {
   readonly version: number
   /** If set, a small response is stored for retries, and the request keeps running for `callMs` after its caller disconnects. */
   readonly keeping: Pick<HttpLimits, 'keptBytesMax' | 'callMs'> | undefined
-  /** Runs once, with the program's status, or with undefined if the program closed the connection without an answer. */
+  /** Runs once, with the program's status, or with undefined if the program closed the connection without a response. */
   readonly onStatus: (status: number | undefined) => void
   /** Runs instead of `onStatus` if the request ends because its caller has disconnected. */
   readonly onAbandoned: () => void
@@ -43,7 +43,7 @@ export class Pipe {
   #isCheckDue = false
   /** Whether the program has ever sent faster than the caller reads. */
   #wasAhead = false
-  /** The bytes of the transfer at the last look, and when a look last found a change. */
+  /** The number of bytes transferred at the last poll, and the time at which a poll last saw that number change. */
   #moved: { readonly bytes: number; readonly atMs: number } | undefined
 
   constructor(init: PipeInit) {
@@ -55,7 +55,7 @@ export class Pipe {
     const upstream = connections.request(head.verb, head.url, headersOf(exchange), exchange.isWebSocket)
     this.#upstream = upstream
     upstream.on('response', answer => this.#guard(() => this.#passOn(answer)))
-    // A complete response counts even if the connection then breaks, for example because the program has refused an upload.
+    // A complete response stays valid even if the connection then breaks, for example because the program has rejected an upload.
     upstream.on('error', error => this.#answer?.complete === true || this.#broke(error))
     upstream.on('upgrade', (answer, socket, first) => this.#guard(() => this.#join(answer, socket, first)))
     response.on('close', this.#onCallerGone)
@@ -76,12 +76,14 @@ export class Pipe {
   }
 
   /**
-   * Returns for how long the upload or download has not moved, counted from the first call. Infinity if the request has neither. A response
-   * that is not a file may never end, so it counts only if the program has been ahead of the caller.
+   * Returns how long the upload or download has made no progress, measured from the first call of this method. Returns Infinity if the
+   * request is neither an upload nor a download. A response that is not a file may never end, so it counts as a download only after the
+   * caller has caused backpressure.
    */
   stillMs(): number {
     const { request, response, body } = this.#init.exchange
-    // The kernel takes bytes for a slow caller in large steps. The listener ends the connection of a caller that has stopped reading.
+    // Backpressure counts as progress, because the kernel accepts bytes for a slow caller only in large bursts. The listener closes the
+    // connection if the caller stops reading.
     if (response.writableNeedDrain) return 0
     const { 'content-length': length, 'content-disposition': disposition } = this.#answer?.headers ?? {}
     const isDownload = (length ?? disposition) !== undefined || this.#wasAhead
@@ -134,7 +136,7 @@ export class Pipe {
       else response.write(part)
     })
     answer.on('end', () => {
-      // Node also ends a body without a length if its connection breaks.
+      // If the connection breaks, Node still emits `end` for a body without a length. The pipe has then already failed.
       if (this.#isOver) return
       if (!response.writableEnded) response.end()
       this.#end(
@@ -145,7 +147,10 @@ export class Pipe {
     void nextBatch().then(() => answer.resume())
   }
 
-  /** Sends a part of the body. Node sends all parts of one read together, so only the next tick shows whether the caller keeps up. */
+  /**
+   * Writes a chunk of the body, and pauses the upstream on backpressure. Node sends all chunks of one read together, so backpressure shows
+   * only on the next tick.
+   */
   #stream(answer: IncomingMessage, part: Buffer): void {
     const { response } = this.#init.exchange
     if (response.write(part, error => error ?? free(part)) || this.#isCheckDue) return
@@ -159,7 +164,7 @@ export class Pipe {
     })
   }
 
-  /** Connects the caller with the program, which has accepted a WebSocket. */
+  /** Pipes the sockets of the caller and the program to each other, after the program has accepted a WebSocket. */
   #join({ rawHeaders }: IncomingMessage, program: Socket, first: Buffer): void {
     const { exchange, version, onStatus, onStream } = this.#init
     const caller = exchange.request.socket

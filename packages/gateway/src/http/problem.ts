@@ -17,7 +17,7 @@ const refusalStatus = {
   KeyReused: 422
 }
 
-/** An HTTP-specific error with which the listener refuses a request. The request has not run. */
+/** An HTTP-specific error with which the listener rejects a request. The request has not run. */
 export class Refusal extends Error {
   constructor(
     readonly code: keyof typeof refusalStatus,

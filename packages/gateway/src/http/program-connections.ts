@@ -4,24 +4,30 @@ import { InFlightMap } from '@instar/core'
 import { isEndedByReset } from '@instar/program/sockets'
 
 const host = '127.0.0.1'
-/** Shorter than the timeouts of servers, so that a POST is not sent on a connection just as the program closes it. */
+/**
+ * How long an idle connection stays open. It is shorter than the keep-alive timeouts of servers, so that a POST is not sent just as the
+ * program closes the connection.
+ */
 const idleMs = 750
-/** All connections read into this buffer. Node would allocate 64 KiB for each read. */
+/** All connections read into this shared buffer. Otherwise Node would allocate 64 KiB for each read. */
 const readBuffer = Buffer.allocUnsafeSlow(1024 * 1024)
 const smallReadBuffer = readBuffer.subarray(0, 64 * 1024)
-/** Large reads save processor time, but each slow caller holds two reads in memory. With more connections than this, reads are small. */
+/**
+ * Above this number of open connections, the small read buffer is used. Large reads save CPU time, but each slow caller holds two reads in
+ * memory.
+ */
 const largeReadersMax = 32
 
 /**
- * The keep-alive connections to one port of a program. Node's HTTP client writes and parses the messages, and uses this class as its agent.
- * Node's own `Agent` supports many hosts and queues, and copies its options several times for each request.
+ * A pool of keep-alive connections to one port of a program. Node's HTTP client writes and parses the messages, and uses this class as its
+ * agent. Node's own `Agent` is slower: it supports many hosts and queues, and copies its options several times for each request.
  */
 export class ProgramConnections {
   /** Makes Node's client offer a connection for reuse after a complete response. */
   readonly keepAlive = true
   /** The program listens on this port of 127.0.0.1. */
   readonly port: number
-  /** The connection that was used last comes last. */
+  /** The idle connections, with the most recently used one last. */
   readonly #idle: Socket[] = []
   readonly #open = new InFlightMap<Socket, true>()
 
@@ -43,14 +49,15 @@ export class ProgramConnections {
     outgoing.onSocket(socket ?? this.#connect())
   }
 
-  /** Closes the connections, also those with a running request. */
+  /** Closes all connections, including those with a request in flight. */
   close(): void {
     for (const [socket] of this.#open) socket.destroy()
   }
 
   #connect(): Socket {
     const onRead = (bytes: number): boolean => {
-      // Node's parser listens during a request. Without a listener, the program has sent bytes that answer no request.
+      // Node's parser listens for `data` only during a request. If there is no listener, the program has sent unsolicited bytes, so close
+      // the connection.
       if (!socket.emit('data', readBuffer.subarray(0, bytes))) socket.destroy()
       return true
     }
@@ -61,7 +68,8 @@ export class ProgramConnections {
       if (at >= 0) this.#idle.splice(at, 1)[0]?.destroy()
     }
     const timer = setTimeout(closeIfIdle, idleMs).unref()
-    // This listener comes before that of Node's client, which would take a body without a length for complete.
+    // Turn an `end` that was really a reset into an error. This listener runs before that of Node's client, which would treat a body
+    // without a length as complete.
     socket.on('end', () => isEndedByReset(socket) && socket.emit('error', new Error('read ECONNRESET')))
     socket.on('free', () => {
       this.#idle.push(socket)
@@ -77,12 +85,18 @@ export class ProgramConnections {
   }
 }
 
-/** Returns a part of a response body that the next read cannot overwrite. Node's parser makes such a copy, but does not promise it. */
+/**
+ * Copies a response chunk if it lies in the shared read buffer, which the next read overwrites. Node's parser already makes such a copy,
+ * but does not guarantee it.
+ */
 export function toOwned(part: Buffer): Buffer {
   return part.buffer === readBuffer.buffer ? Buffer.from(part) : part
 }
 
-/** Frees a sent part at once, unless it shares its memory. Otherwise a download piles up buffers, and causes many full garbage collections. */
+/**
+ * Frees the memory of a sent chunk immediately, unless the chunk shares its `ArrayBuffer`. Otherwise a download piles up buffers, and
+ * causes many full garbage collections.
+ */
 export function free({ buffer, byteLength }: Buffer): void {
   if (buffer instanceof ArrayBuffer && buffer.byteLength === byteLength) buffer.transfer(0)
 }

@@ -7,7 +7,7 @@ import type { HttpSettings } from './settings.js'
 
 const corsHeaders = { has: (name: string) => name.startsWith('access-control-') }
 
-/** Writes the status and the headers of an answer, and adds the headers that caches and browsers need. */
+/** Writes the status and the headers of a response, and adds the headers that caches and browsers need. */
 export function writeHead(
   response: ServerResponse,
   settings: HttpSettings,
@@ -17,7 +17,7 @@ export function writeHead(
   response.writeHead(status, completeHeaders(response, settings, headers))
 }
 
-/** Like {@link writeHead}, for a response whose status and body a library writes. */
+/** Like {@link writeHead}, but only sets the headers. Use it for a response whose status and body are written by a library. */
 export function setHeaders(response: ServerResponse, settings: HttpSettings, headers: readonly string[]): void {
   const all = completeHeaders(response, settings, headers)
   response.removeHeader('vary')
@@ -56,7 +56,7 @@ export function reply(
   } else response.end(hasBody ? body : undefined)
 }
 
-/** Breaks a response off. HTTP/1.0 has no chunks, so only a reset shows such a caller that the body is incomplete. */
+/** Aborts a response. An HTTP/1.0 caller also gets a TCP reset, because without chunked encoding it could not detect that the body is incomplete. */
 export function abortResponse(response: ServerResponse): void {
   if (response.req.httpVersion === '1.0') resetSocket(response.req.socket)
   response.destroy()

@@ -9,13 +9,16 @@ export interface RequestHead {
   readonly path: string
   readonly headers: IncomingHttpHeaders
   readonly version: number | undefined
-  /** Present in the requests of the client over fetch. `id` comes from an earlier response. */
+  /** Present in the requests of `@instar/client/fetch`. `id` comes from an earlier response. */
   readonly contract?: { readonly fingerprint: string; readonly id: string | undefined } | undefined
   /** The secret of the caller's token. */
   readonly secret: string | undefined
 }
 
-/** The contract travels in Instar-Version, because an older peer then refuses the request instead of choosing its default version. */
+/**
+ * Matches an Instar-Version header that names a contract. An older peer rejects such a value, whereas it would ignore a new header and
+ * choose its default version.
+ */
 const namedContract = /^contract=([\da-f]{32})(?:; id=([\da-f]{16})|; version=(.*))?$/
 const bearer = new RegExp(`^Bearer +(${tokenPrefix}.*)$`, 'i')
 
@@ -39,7 +42,10 @@ export function parseRequestHead(request: Pick<IncomingMessage, 'method' | 'url'
   return { verb, url, path, headers, version: version === undefined ? undefined : Number(version), contract, secret }
 }
 
-/** Browsers cannot set headers for an EventSource or a WebSocket, so the version and the token can also be query parameters. */
+/**
+ * Removes the query parameters `instar-version` and `instar-token` from a URL, and returns them. They exist because browsers cannot set
+ * headers for an EventSource or a WebSocket.
+ */
 function takeOwnParameters(path: string, target: string): { url: string; own?: Map<string, string> } {
   const own = new Map<string, string>()
   const others: string[] = []

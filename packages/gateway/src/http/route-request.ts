@@ -17,7 +17,7 @@ export interface ServedVersion {
   readonly contract: ContractRoutes
 }
 
-/** The version and method that handle a request. If no method matches, only a program can answer the request. */
+/** The version and method that handle a request. If no method matches, only a program can serve the request. */
 export interface Target extends ServedVersion {
   readonly method: RoutedMethod | undefined
 }
@@ -48,7 +48,7 @@ export function routeRequest(head: RequestHead, served: Served, byDefault: numbe
   return toTarget(other, other.contract.find(verb, path))
 }
 
-/** Returns the target of a request that no contract describes. @throws CallError if the running version is not served */
+/** Returns a target at the running version, for a request that no contract describes. @throws CallError if the running version is not served */
 export function runningTarget(served: Served): Target {
   return { ...servedAt(served, Math.max(served.running, 1)), contract: ContractRoutes.none, method: undefined }
 }
@@ -90,7 +90,7 @@ function onePerContract({ routes, running }: Served): number[] {
   const current = routes.entries.find(each => each.version === running)?.revision
   let last: number | undefined
   for (const { version, revision } of routes.entries) {
-    // The numbers of other channels repeat the running contract, in any place.
+    // Skip other versions with the running revision. Versions that belong to other channels have that revision, and can appear anywhere in the list.
     if (revision === undefined || (revision === current && version !== running)) continue
     if (revision !== last) versions.push(version)
     else if (version <= running) versions[versions.length - 1] = version

@@ -12,7 +12,7 @@ import pLimit from 'p-limit'
 import send from 'send'
 import type { Exchange } from './exchange.js'
 
-/** One file of a page. */
+/** One static file of a release's web page. */
 export interface Asset {
   readonly path: string
   readonly sha256: string
@@ -22,7 +22,7 @@ export interface Asset {
   readonly onDamaged: () => void
 }
 
-/** The compressed copies lie beside the files of their bundle, so the cleaner removes both together. */
+/** The folder for compressed copies. It lies inside the bundle's folder, so that the copies are deleted together with the bundle. */
 const gzipFolder = 'gzip'
 const compressibleType = /^text\/|\b(json|xml|javascript|wasm|ttf|otf)\b/
 const compressedBytesMin = 1024
@@ -30,13 +30,13 @@ const acceptsGzip = /(^|,)\s*gzip\s*(,|$|;\s*q=(1|0\.0*[1-9]))/i
 
 /** For each asset that this process has verified: whether it has a compressed copy. */
 const prepared = new WeakMap<Asset, Promise<boolean>>()
-/** Only one file is in memory at a time. */
+/** Assets are verified and compressed sequentially, so that only one file is in memory at a time. */
 const inTurn = pLimit(1)
 
 /**
  * Sends a file, and handles conditional requests and ranges. Resolves when the response has ended.
  *
- * @param isPinned whether the URL always gives this content
+ * @param isPinned whether the URL is immutable, so that it always returns this content
  */
 export async function sendAsset(exchange: Exchange, asset: Asset, isPinned: boolean): Promise<undefined> {
   const { headers } = exchange.head
@@ -65,19 +65,22 @@ function plainFolder({ bundleFolder }: Asset): string {
   return join(bundleFolder, 'files', assetFolder)
 }
 
-/** Verifies a file, because browsers would keep a damaged one for a year. Returns whether it has written a compressed copy. */
+/**
+ * Verifies a file's hash, because browsers would cache a damaged file for a year. Then writes a compressed copy if that is useful, and
+ * returns whether it did.
+ */
 async function prepare(asset: Asset, type: string): Promise<boolean> {
   const bytes = await readFile(join(plainFolder(asset), asset.sha256))
   if (hash('sha256', bytes) !== asset.sha256) throw new Error(`the asset ${asset.path} is damaged on disk`)
   if (bytes.byteLength < compressedBytesMin || !compressibleType.test(type)) return false
   const folder = join(asset.bundleFolder, gzipFolder)
   try {
-    // The folder usually exists. A recursive call could bring back the folder of a bundle that was just removed.
+    // Ignore errors, because the folder usually exists. A recursive `mkdir` could recreate the folder of a bundle that was just removed.
     await mkdir(folder, 0o700).catch(() => undefined)
     await replaceFile(join(folder, asset.sha256), await promisify(gzip)(bytes), 0o600)
     return true
   } catch {
-    // With a full disk, the peer sends the plain file.
+    // If the copy cannot be written, such as on a full disk, the peer sends the uncompressed file.
     return false
   }
 }

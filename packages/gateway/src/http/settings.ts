@@ -8,7 +8,7 @@ export const httpSettingsSchema = z.strictObject({
   address: z.string(),
   /** The version to use if a request does not name one. Default: the oldest served version. */
   version: z.int().min(1).optional(),
-  /** The addresses of further listeners, each under the version that it uses in place of `version`. */
+  /** The addresses of additional listeners, keyed by version. Each listener uses its key as the default version, instead of `version`. */
   versions: z.record(z.string().regex(/^[1-9]\d{0,6}$/), z.string()).optional(),
   /** The origins of the web pages that may call the service, such as `https://app.example.org`. */
   origins: z

@@ -1,9 +1,9 @@
-// Each endpoint of a member has an address on loopback, which programs store and pass on. So the address is a hash of the member's id and
-// the endpoint's name, and all peers find the same one without asking each other.
+// Each endpoint of a member has a loopback address, which programs may store and send to each other. So the address is a hash of the
+// member's id and the endpoint's name, and all peers derive the same address without coordination.
 //
-// Two peers of one network on one machine cannot both listen there. So the first of them holds a claim, and the others add their own id to
-// the hash. If an address is taken at its first use, the peer hashes again. A file keeps each address that was ever given out, so that
-// none changes, or moves to another member.
+// Two peers of one network on one machine cannot both listen at these addresses. So the first peer claims them by listening at one extra
+// address, and the others add their own id to the hash. If an address is in use when it is first assigned, the peer hashes again. A file
+// records every assigned address, so that an address never changes or moves to another member.
 
 import { hash } from 'node:crypto'
 import { once } from 'node:events'
@@ -23,11 +23,11 @@ export interface MemberEndpoint {
 }
 
 export interface MemberAddressesInit {
-  /** The file with all addresses that were ever given out. */
+  /** The file that records all addresses that were ever assigned. */
   readonly path: string
   readonly network: string
   readonly self: string
-  /** Takes a new connection, which is paused. */
+  /** Receives each new connection, with its socket paused. */
   readonly onConnection: (to: MemberEndpoint, socket: Socket) => void
   readonly log: Pick<Logger, 'warn'>
   /** Whether all of 127.0.0.0/8 is loopback. Default: only on Linux. */
@@ -37,7 +37,7 @@ export interface MemberAddressesInit {
 }
 
 const fileSchema = z.strictObject({
-  /** Whether this peer has the addresses that are the same at every member. */
+  /** Whether this peer uses the shared addresses, which are the same at every member. */
   isShared: z.boolean(),
   addresses: z.record(z.string(), z.string().regex(/^127(\.\d{1,3}){3}:\d{1,5}$/))
 })
@@ -45,11 +45,11 @@ type Given = z.infer<typeof fileSchema>
 
 const attemptsMax = 100
 const openedAtOnce = 200
-/** The rest of the open files remains for the peer's connections and its store. */
+/** The share of the open-file limit that member addresses may use. The rest remains for the peer's connections and its store. */
 const openFilesShare = 0.75
 const socketOptions = { allowHalfOpen: true, noDelay: true, pauseOnConnect: true }
 
-/** Listens at the addresses of members. Call one method at a time. */
+/** Listens at the loopback addresses through which the local program reaches other members. Its methods must not be called concurrently. */
 export class MemberAddresses {
   readonly #init: MemberAddressesInit
   readonly #open = new Map<string, { readonly server: Server; readonly at: ListenAddress }>()
@@ -72,8 +72,7 @@ export class MemberAddresses {
   }
 
   /**
-   * Opens these addresses, and closes all others. If one cannot be opened, the others still are.
-   *
+   * Opens the wanted addresses, and closes all others. If one address cannot be opened, the remaining ones are still opened.
    * @param filesEach - how many open files each address costs the peer
    * @throws InstarError ProcessNotStarted, DiskFull
    */
@@ -90,14 +89,14 @@ export class MemberAddresses {
     const room = Math.max(0, Math.floor((filesMax * openFilesShare) / filesEach) - this.#open.size)
     if (missing.length > room) failures.push(tooFewFiles(wanted.length, filesEach, filesMax))
     for (const [index, to] of missing.slice(0, room).entries()) {
-      // Listening does not yield to the event loop, so calls would wait for all addresses.
+      // Yield to the event loop after each batch. `listen` does not yield, so calls would otherwise wait until all addresses are open.
       if (index > 0 && index % openedAtOnce === 0) await setImmediate()
       await this.#listenFor(to, given, taken).catch((thrown: unknown) => failures.push(thrown))
     }
     try {
       if (missing.some(each => given.addresses[keyOf(each)] !== before.addresses[keyOf(each)])) await this.#store(given)
     } catch (thrown) {
-      // A program must not learn an address that the peer could forget.
+      // Close the new addresses again. A program must not be given an address that the peer has failed to persist.
       const unstored = new Set(missing)
       await this.keep(wanted.filter(each => !unstored.has(each)))
       throw thrown
@@ -105,7 +104,7 @@ export class MemberAddresses {
     if (failures.length > 0) throw failures[0]
   }
 
-  /** Closes all addresses. Open connections stay. */
+  /** Stops listening at all addresses. Established connections stay open. */
   async stop(): Promise<void> {
     await this.keep([])
     this.#claim?.close()
@@ -176,7 +175,7 @@ export class MemberAddresses {
   }
 }
 
-/** Only Linux reports the limit. */
+/** Returns the open-file limit of this process, or Infinity on systems other than Linux. */
 async function findOpenFilesMax(): Promise<number> {
   const limits = await readFile('/proc/self/limits', 'utf8').catch(() => '')
   return Number(/^Max open files +(\d+)/m.exec(limits)?.[1] ?? Infinity)
@@ -195,8 +194,9 @@ function keyOf({ peer, endpoint }: MemberEndpoint): string {
 }
 
 /**
- * Returns one of four billion addresses. The hosts avoid 127.0.0.0/16, which systems use themselves. The ports lie above the ephemeral
- * range of Linux, where hardly any server listens. With only one host, they lie below the ports of programs. Never change this function.
+ * Derives one of four billion loopback addresses from a seed. The hosts avoid 127.0.0.0/16, which operating systems use themselves. The
+ * ports lie above the ephemeral range of Linux, where hardly any server listens. If only 127.0.0.1 is available, they lie below the ports
+ * of programs. Never change this function, because all peers must derive the same addresses.
  */
 function addressFrom(seed: string, hasManyHosts: boolean): ListenAddress {
   const bytes = hash('sha256', seed, 'buffer')
@@ -205,10 +205,10 @@ function addressFrom(seed: string, hasManyHosts: boolean): ListenAddress {
   return { host: `127.${1 + (a % 254)}.${b}.${1 + (c % 254)}`, port: 63_000 + d }
 }
 
-/** Returns the error, or undefined if the server listens. */
+/** Starts listening. Returns the error, or undefined on success. */
 function whyNotListening(server: Server, at: ListenAddress): Promise<unknown> {
   return once(server.listen(at), 'listening').then(
-    // Later errors concern single connections, whose callers notice them.
+    // Ignore later errors. They affect single connections, whose callers notice the failure.
     () => void server.on('error', () => undefined),
     (thrown: unknown) => thrown
   )

@@ -26,7 +26,7 @@ export interface IncomingInit {
   readonly protocolOf: (kind: ProxiedKind) => Promise<MemberProtocol>
 }
 
-/** How often the peer looks for connections whose caller has lost the right to them. */
+/** How often the peer checks for open connections whose caller is no longer authorized. */
 const checkEveryMs = 1000
 const retryAfterMs = 250
 
@@ -42,7 +42,7 @@ export class IncomingConnections {
     this.#init = init
   }
 
-  /** Takes a tunnel that this peer or another member has opened. */
+  /** Accepts connections over a tunnel that this peer or another member has opened. */
   add(peer: string, transport: FrameTransport): void {
     const sockets = new Map<TunnelSocket, Label>()
     const tunnel = new Tunnel({ transport, onOpen: bytes => this.#decide(peer, bytes, sockets) })
@@ -51,7 +51,7 @@ export class IncomingConnections {
     this.#checking ??= setInterval(() => this.#check(), checkEveryMs).unref()
   }
 
-  /** Refuses new connections and requests. Running ones go on until `stop`. */
+  /** Rejects new connections and requests. Those in flight continue until `stop`. */
   async drain(): Promise<void> {
     this.#isStopping = true
     await Promise.allSettled(Array.from(this.#servers.values(), async server => (await server).stop()))
@@ -81,8 +81,8 @@ export class IncomingConnections {
   }
 
   /**
-   * Returns the running program's endpoint if it is open to the caller. A newer release that this peer serves and may install can open it too.
-   * Otherwise the first member that installs such a release could call no other.
+   * Returns the running program's endpoint if the caller's class may call it, or else an error. The permission can also come from a newer
+   * release that this peer serves and may install. Otherwise the first member that installs such a release could not call any other member.
    */
   #endpointFor(peer: string, { endpoint: name }: Label): Endpoint | CallError {
     const state = this.#init.state()
@@ -106,7 +106,10 @@ export class IncomingConnections {
       : new CallError('NotYet', { message: `it has no endpoint ${name} before its upgrade`, retryAfterMs })
   }
 
-  /** Picks a version as the caller of a class does (R2). The call waits for a contract that this peer will serve soon. */
+  /**
+   * Selects the version by the same rule as the caller of a class (R2). If this peer will serve the contract soon, it throws `Upgrading`,
+   * so that the call waits.
+   */
   #versionFor({ className, contractId }: Label): number {
     const { log, lineage, versions: progress } = this.#init.state()
     const { entries } = this.#init.routes()
@@ -118,7 +121,7 @@ export class IncomingConnections {
     if (served !== undefined) return served.version
     const isComing = (each: CalledClass): boolean =>
       stateOf(each) === 'notYet' && !isFailurePhase(progress.get(each.version)?.phase ?? 'known')
-    // The router refuses such a version, and says why.
+    // Return a version that is not served. The router then rejects the call with the exact reason.
     if (versions[0] !== undefined && !versions.some(isComing)) return versions[0].version
     throw new CallError('Upgrading', { message: 'This peer does not serve the called contract yet.', retryAfterMs })
   }

@@ -10,17 +10,17 @@ const labelSchema = z.object({
   contractId: z.string().regex(/^[0-9a-f]{16}$/)
 })
 
-/** Says where a connection of a member's program goes, and which contract its calls have. */
+/** The header of a tunnelled connection between members. It names the target endpoint, and the contract that the calls use. */
 export type Label = Readonly<z.infer<typeof labelSchema>>
 
-/** The kinds of endpoint that pass through the peer. */
+/** The kinds of endpoint that the peer proxies. */
 export type ProxiedKind = Exclude<Endpoint['kind'], 'direct' | 'udp'>
 
 export function encodeLabel(label: Label): Uint8Array {
   return Buffer.from(JSON.stringify(label))
 }
 
-/** Returns undefined if the bytes are no label. Never throws. */
+/** Parses the label of a tunnelled connection. Returns undefined if the bytes are not a valid label. Never throws. */
 export function parseLabel(bytes: Uint8Array): Label | undefined {
   const json = parseBoundedJson(bytes, { bytesMax: 4096, depthMax: 4, itemsMax: 64 })
   return labelSchema.safeParse(json.verdict === 'accept' ? json.value : undefined).data

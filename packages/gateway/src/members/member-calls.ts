@@ -1,9 +1,9 @@
-// Lets a program call the endpoints of members (§9). One call takes this way:
+// Lets a program call the endpoints of members (§9). A call takes this path:
 //
 //   program ─▶ address on loopback ─▶ tunnel with a label ─▶ listener of the receiving peer ─▶ its program or translator
 //              addresses.ts           outgoing.ts            incoming.ts
 //
-// This file keeps the addresses and the file `{members}` in step with the members, and with the release that runs.
+// This file keeps the addresses and the file `{members}` up to date with the list of members and the running release.
 
 import { mkdir, rename, writeFile } from 'node:fs/promises'
 import type { Socket } from 'node:net'
@@ -36,17 +36,17 @@ export interface MemberCallsInit extends Omit<IncomingInit, 'self'> {
   readonly log: Pick<Logger, 'warn'>
 }
 
-/** A member, with the class under which the program calls it. */
+/** A member, together with the description of the program that the local program calls there. */
 type CalledMember = FoundMember & { readonly called: CalledProgram }
 
 const retryMs = 5000
-/** A member needs one tunnel. It can have more while a broken one is still undetected. */
+/** A member needs only one tunnel. The limit is higher, because a member may open a new tunnel before this peer has detected a broken one. */
 const tunnelsPerConnectionMax = 4
 
-/** The calls between the programs of members, in both directions. */
+/** Proxies the incoming and outgoing calls between the programs of members. */
 export class MemberCalls implements MemberSource {
   readonly folder: string
-  /** Says why a member lacks its address or its entry, if one does. */
+  /** The error that keeps a member from getting its address or its entry in the members file, if any. */
   problem: string | undefined
   readonly #init: MemberCallsInit
   readonly #addresses: MemberAddresses
@@ -75,7 +75,7 @@ export class MemberCalls implements MemberSource {
     })
   }
 
-  /** Call it before the overlay starts. */
+  /** Registers the handler for incoming tunnels. Call it before the overlay starts. */
   start(): Promise<void> {
     const { overlay, classOf } = this.#init
     return overlay.handle(
@@ -88,12 +88,12 @@ export class MemberCalls implements MemberSource {
     )
   }
 
-  /** Refuses new calls of members. The program can still make its own while it stops. */
+  /** Rejects new calls from members. The local program can still make outgoing calls while it stops. */
   drain(): Promise<void> {
     return this.#incoming.drain()
   }
 
-  /** Call it when the program has ended. */
+  /** Closes all addresses and tunnels. Call it when the program has exited. */
   async stop(): Promise<void> {
     await this.#inTurn(() => {
       this.#version = undefined
@@ -145,14 +145,17 @@ export class MemberCalls implements MemberSource {
       await this.#addresses.keep(wanted, this.#countFilesPerAddress(this.#version))
     } finally {
       const entries = called.map(each => this.#entryOf(each, to => this.#addresses.of(to)))
-      // A program can rely on each entry having all its addresses.
+      // Leave out members with a missing address, so that a program can rely on each entry being complete.
       this.#list = entries.filter(each => !Object.values(each.endpoints).includes(''))
       if (this.#programsCalledAt(this.#version).length > 0) await this.#write()
     }
     this.#setProblem(undefined)
   }
 
-  /** The peer opens each address a second time inside a program's private network. */
+  /**
+   * Returns how many open files each address costs. For a program with a private network, the peer opens each address a second time inside
+   * that network.
+   */
   #countFilesPerAddress(version: number): number {
     const { log, lineage } = this.#init.state()
     const program = lineage && version <= log.length ? classAt(log, lineage, version).upgrade.program : undefined
@@ -171,9 +174,10 @@ export class MemberCalls implements MemberSource {
     const programs = this.#programsCalledAt(version)
     if (programs.length === 0) return []
     const { log, lineage, config } = this.#init.state()
-    // A newcomer's program can start before its certificate arrives, and must still find itself.
+    // Always list this peer. A new member's program can start before its certificate arrives, and must still find itself.
     const self = { id: config.peer, labels: config.labels, groups: [], isReachable: true }
-    // A program passes its name on to other members, and all must use the same one.
+    // Programs exchange their names, so all members must use the same name for this peer. A private network hides the operator's name, so
+    // the name is then derived from the id.
     const name = this.#init.overlay.privacy.isPrivate() ? undefined : config.name
     const others = this.#init.members().filter(each => each.member.id !== self.id)
     return [{ className: lineage?.className ?? '', name, member: self }, ...others]
@@ -195,7 +199,7 @@ export class MemberCalls implements MemberSource {
     return { id, name, class: called.className, labels, isSelf, endpoints: Object.fromEntries(pairs) }
   }
 
-  /** Replaces the file in one step. It needs no sync, because the peer writes it again before each start of a program. */
+  /** Replaces the members file atomically. It needs no fsync, because the peer writes it again before each start of a program. */
   async #write(): Promise<void> {
     const text = `${JSON.stringify(this.#list, undefined, 2)}\n`
     if (text === this.#written) return
@@ -214,7 +218,10 @@ export class MemberCalls implements MemberSource {
     this.#init.onChange()
   }
 
-  /** The connection keeps the contract and the version of the program that has made it. */
+  /**
+   * Forwards a connection of the local program to a member. The connection keeps the contract and the version of the program that opened
+   * it, even after a switch.
+   */
   #connect({ peer, endpoint }: MemberEndpoint, socket: Socket): void {
     const [version, to] = [this.#version, this.#called.get(peer)]
     const kind = to?.called.endpoints.find(each => each.name === endpoint)?.kind

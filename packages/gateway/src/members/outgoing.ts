@@ -12,7 +12,7 @@ export interface OutgoingInit {
   readonly protocolOf: (kind: ProxiedKind) => Promise<MemberProtocol>
 }
 
-/** Where a connection of the program goes. */
+/** The target of a connection that the local program has opened to a member. */
 export interface Destination {
   readonly peer: string
   readonly kind: ProxiedKind
@@ -22,24 +22,24 @@ export interface Destination {
   readonly onOutcome: TunnelSocket['onOutcome']
 }
 
-/** A connection is refused if its member has sent nothing for this long. The dial goes on, so a later connection can succeed. */
+/** A connection is rejected if its member has sent nothing for this long. The dial continues, so a later connection can succeed. */
 const answerMs = { live: 3000, silent: 500 }
-/** After a failed dial, connections are refused for this time, so that a busy program cannot flood the network with dials. */
+/** After a failed dial, connections are rejected for this time, so that a busy program cannot flood the network with dials. */
 const redialMs = 250
 const connectionsMax = 8192
 
 interface Link {
-  /** Resolves with the reason if the dial has failed. */
+  /** Resolves with the tunnel, or with the error message if the dial has failed. */
   readonly dialled: Promise<Tunnel | string>
   tunnel?: Tunnel
 }
 
-/** Passes the connections of this peer's program on to members. It reads no protocol: the receiving peer does that. */
+/** Forwards the connections of this peer's program to members as raw bytes. Only the receiving peer parses the protocol. */
 export class OutgoingConnections {
   readonly #init: OutgoingInit
   readonly #links = new Map<string, Link>()
   readonly #sockets = new Set<Socket>()
-  /** Never listens. It only gathers the connections of all addresses under one limit. */
+  /** This server never listens. It only collects the connections of all addresses, so that one connection limit applies to them. */
   readonly #all = new Server()
   readonly #bound = boundConnections(this.#all, connectionsMax, resetSocket)
   #isStopped = false
@@ -48,7 +48,7 @@ export class OutgoingConnections {
     this.#init = init
   }
 
-  /** Connects a paused socket with a member, or answers it with a refusal. */
+  /** Connects a paused socket to a member, or sends it an error response. */
   connect(socket: Socket, to: Destination): void {
     this.#sockets.add(socket)
     this.#all.emit('connection', socket)
@@ -65,7 +65,7 @@ export class OutgoingConnections {
       else if (answer !== undefined) void this.#refuse(socket, answer, to)
     }
     const timer = setTimeout(() => {
-      // On a slow line, the answer may wait behind the data of other connections.
+      // Keep waiting while the tunnel receives data. On a slow link, the response may be queued behind the data of other connections.
       if (performance.now() - (link.tunnel?.heardAtMs ?? -Infinity) < waitMs) timer.refresh()
       else settle(new CallError('Unreachable', { message: `it has not answered within ${waitMs} ms` }))
     }, waitMs)
@@ -80,7 +80,7 @@ export class OutgoingConnections {
     })
   }
 
-  /** Ends the connections to all other peers than these. */
+  /** Aborts the tunnels to all peers that are not in `peers`. */
   keep(peers: ReadonlySet<string>): void {
     for (const [peer, { tunnel }] of this.#links) if (!peers.has(peer)) tunnel?.abort('it is not a member any more')
   }

@@ -1,4 +1,5 @@
-// The sample of a class's recent queries. Their arguments and headers can be secrets, so the sample is never stored, logged or shown.
+// The sample of a class's recent queries, which a rehearsal replays. Their arguments and headers can be secrets, so the sample is never
+// stored, logged or shown.
 
 import { CallError, isAnonymousCaller, isHttpCaller } from '@instar/core'
 import { RouteTable, type HostCallHeader, type ReadAnswer, type ReplayTarget, type SampledRead } from '@instar/driver'
@@ -12,7 +13,7 @@ import { callHeader } from '../http/route-request.js'
 import { ageMsMax, refreshMs, routesMax } from './read-sample.js'
 import { credentialHeader, hostCallMs } from './recorded-read.js'
 
-/** One method serves many kinds of arguments, so the sample keeps more calls of it than of a program's route. */
+/** One method is called with many kinds of arguments, so the sample keeps more calls per method than it does per route of a program. */
 const callsMax = 4
 const argumentBytesMax = 16 * 1024
 const noBytes = Buffer.alloc(0)
@@ -32,7 +33,7 @@ export class QuerySample {
     this.#onFirst = onFirst
   }
 
-  /** Takes note of a call that has succeeded at a host with these facades. Ignores it unless it is a caller's query. */
+  /** Records a call that has succeeded at a host with these facades. Ignores commands, probes and queries with large arguments. */
   add(header: HostCallHeader, body: Uint8Array, facades: readonly FacadeDescription[]): void {
     const { revision, method } = header
     if (header.isProbe || body.byteLength > argumentBytesMax || !offersQuery(facades, revision, method)) return
@@ -47,7 +48,7 @@ export class QuerySample {
     this.#onFirst = undefined
   }
 
-  /** Returns the queries of the last seven days. Each method comes once before any comes again. */
+  /** Returns the queries of the last seven days, in round-robin order over the methods. */
   reads(): SampledRead[] {
     const methods = this.#methods.values()
     return Array.from({ length: callsMax }, (_, at) => methods.flatMap(kept => kept[at] ?? []))
@@ -56,7 +57,10 @@ export class QuerySample {
   }
 }
 
-/** A query of the sample. Its answer has the status and the JSON that an HTTP caller would get, so the rules for programs apply. */
+/**
+ * A sampled query that can be replayed. Its response has the status and the JSON that an HTTP caller would get, so it is compared by the
+ * same rules as a program's response.
+ */
 class RecordedQuery implements SampledRead {
   readonly route: string
   readonly revision: number
@@ -76,7 +80,7 @@ class RecordedQuery implements SampledRead {
     this.revision = revision
     this.atMs = atMs
     this.#header = { ...callHeader({ version, className }, method, hostCallMs), revision, caller }
-    // The body can be a part of a much larger buffer.
+    // Copy the body, because it can be a view that keeps a much larger buffer alive.
     this.#body = new Uint8Array(body)
     const headers = hasHeaders ? fromRequestEnvelope(body)[1] : []
     this.#credentials = without(headers, { has: name => !credentialHeader.test(name) })
@@ -99,7 +103,7 @@ class RecordedQuery implements SampledRead {
     )
   }
 
-  /** Keeps the caller's name, because the peer checks tokens and certificates itself. */
+  /** Removes only the credential headers. The caller's name stays, because the peer checks tokens and certificates itself. */
   withoutCredentials(): SampledRead | undefined {
     return this.#credentials.length === 0 ? undefined : this.#withoutHeaders(credentialHeader)
   }

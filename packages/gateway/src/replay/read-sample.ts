@@ -15,15 +15,18 @@ interface Kept {
 
 export const routesMax = 200
 const callersMax = 2
-/** A newer request replaces a kept one only after this time. That keeps the cost low on a busy route. */
+/** A newer request replaces a sampled one only after this time, so that sampling stays cheap on a busy route. */
 export const refreshMs = 1000
 export const ageMsMax = 7 * 86_400_000
 
-/** The names of assets change with each release. The replay loads those that the new pages name instead. */
+/**
+ * Static assets are not sampled, because their file names change with each release. The replay instead loads the assets that the new pages
+ * link to.
+ */
 const assetPath = /\.(m?js|css|map|wasm|woff2?|[ot]tf|eot|ico|svg|png|jpe?g|gif|webp|avif)$/i
 const assetDestination = /^(script|style|font)$/
 const logoutUrl = /(log|sign)[_-]?o(ut|ff)(?![a-z])/i
-/** A replay needs whole, plain answers, and has its own time limits. */
+/** The headers that are removed from sampled requests. A replay needs complete, uncompressed responses, and has its own timeouts. */
 const notKept = new Set([
   ...ownHeaders,
   'accept-encoding',
@@ -49,7 +52,7 @@ export class ReadSample {
     this.#now = now
   }
 
-  /** Takes note of a read that has succeeded. */
+  /** Records a read that has succeeded. Ignores static assets and logout URLs. */
   add(request: AdmittedRequest, answered: AnsweredRead): void {
     const { verb, url, path, headers } = request.head
     if (assetPath.test(path) || assetDestination.test(headers['sec-fetch-dest'] ?? '') || logoutUrl.test(url)) return
@@ -65,7 +68,7 @@ export class ReadSample {
     kept.unshift({ read, credentials, atMs })
   }
 
-  /** Returns the reads of the last seven days. A replay may lack the time for all, so each route comes once before any comes again. */
+  /** Returns the reads of the last seven days. They are in round-robin order over the routes, because a replay may run out of time. */
   reads(): SampledRead[] {
     const routes = this.#routes.values()
     return Array.from({ length: callersMax }, (_, at) => routes.flatMap(kept => kept[at] ?? []))
@@ -74,7 +77,10 @@ export class ReadSample {
   }
 }
 
-/** S3 clients sign headers such as `accept-encoding`, and a server refuses the request without them. */
+/**
+ * Returns the headers to remove from a sampled request. Signed headers stay: S3 clients sign headers such as `accept-encoding`, and a
+ * server rejects the request without them.
+ */
 function droppedHeadersOf(signature: string): ReadonlySet<string> {
   const signed = /SignedHeaders=([^,&]+)/.exec(signature)?.[1]?.split(/;|%3B/i)
   if (signed === undefined) return notKept

@@ -18,7 +18,7 @@ export const credentialHeader = /cookie|auth(?!ority)|token|session|key/
 
 interface Recorded extends AnsweredRead {
   readonly caller: string
-  /** Equal for the reads of one user. */
+  /** A key that is equal for all reads of one user. */
   readonly credentials: string
   readonly verb: string
   readonly url: string
@@ -27,13 +27,13 @@ interface Recorded extends AnsweredRead {
 }
 
 const bodyBytesMax = 2 * 1024 * 1024
-/** The replay has shorter limits of its own. */
+/** The deadline of a replayed call in the host. The replay's own timeouts are shorter, and normally expire first. */
 export const hostCallMs = 60_000
 const grpcType = 'application/grpc'
 const notTranslated = new Set([...bodyHeaders].filter(name => name !== 'instar-caller'))
 const noBytes = Buffer.alloc(0)
 
-/** A read of the sample. It reaches a rehearsed release as it would reach the real one: directly, or through a past translator. */
+/** A sampled read that can be replayed. It reaches a rehearsed release as it would reach the real one: directly, or through a past translator. */
 export class RecordedRead implements SampledRead {
   readonly route: string
   readonly revision: number
@@ -86,7 +86,7 @@ export class RecordedRead implements SampledRead {
       const socket = await unlessAborted(connecting, signal)
       return await (read.message === undefined ? askHttp(read, socket, signal) : askGrpc(read, socket, signal))
     } finally {
-      // The failure of the connection has been thrown above.
+      // Ignore a failed connection here, because its error was already thrown above.
       connecting.then(socket => socket.destroy()).catch(() => undefined)
     }
   }
@@ -104,7 +104,7 @@ async function askHttp(
   const request = startRequest({ method: verb, path: url, headers: all, signal, createConnection: () => socket }).end(
     body
   )
-  // `once` reports the errors before the response, and the loop those after it.
+  // This listener only prevents an unhandled error. `once` throws the errors before the response, and the loop below throws those after it.
   request.on('error', () => undefined)
   const [response] = (await once(request, 'response', { signal })) as [IncomingMessage]
   const { 'content-type': contentType = '' } = response.headers

@@ -33,7 +33,7 @@ interface Caller {
 
 interface VersionRecord {
   readonly methods: Map<string, Map<CallOutcome, number>>
-  /** The most recent caller comes last. */
+  /** The recent callers, with the most recent one last. */
   readonly callers: Map<string, Caller>
   lastCaller: Caller | undefined
   useReportedMs: number
@@ -41,7 +41,7 @@ interface VersionRecord {
 
 /** The maximum number of peers that one call can pass through. The limit stops call loops before they overload the peers. */
 export const hopsMax = 32
-/** Callers can invent method names. Beyond these limits, calls are counted under an empty name. */
+/** Callers can send arbitrary method names. Beyond these limits, calls are counted under an empty name, so that memory stays bounded. */
 const namedMax = { methodsPerVersion: 256, versions: 256 }
 /** The number of recent callers that are kept for each version. */
 const callersMax = 64
@@ -63,7 +63,7 @@ const errors: ReadonlySet<CallOutcome> = new Set([
   'DeadlineExceeded'
 ])
 
-/** Records each call to this peer since its start. The status, the metrics, the load and retirement all use this record. */
+/** Counts all calls to this peer since its start. The status, the metrics, the load and the retirement of versions all use these counts. */
 export class CallRecord {
   readonly #init: CallRecordInit
   readonly #versions = new Map<number, VersionRecord>()
@@ -72,7 +72,7 @@ export class CallRecord {
     this.#init = init
   }
 
-  /** Records an answered or refused call. Callers can invent versions, so all unknown versions are counted as version 0. */
+  /** Records a completed or rejected call. Callers can send arbitrary versions, so all unknown versions are counted as version 0. */
   add(
     caller: string,
     { version, method, hops = 0 }: Pick<CallHeader, 'version' | 'method' | 'hops'>,

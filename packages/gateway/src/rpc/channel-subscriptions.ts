@@ -13,37 +13,37 @@ import {
 import type { Identified } from '../access/access.js'
 import type { Delivery, Subscribe, Subscription } from './watch/subscription.js'
 
-/** A reply has further updates only up to this size, so that it does not delay the replies to commands. */
+/** A reply batches several updates only up to this size, so that it does not delay the replies to commands. */
 const replyBytesMax = 256 * 1024
 
-/** Whether {@link ChannelSubscriptions} answers the calls of this method. */
+/** Whether {@link ChannelSubscriptions} handles the calls of this method. */
 export function isSubscriptionMethod(method: string): boolean {
   return method === pullMethod || method === watchMethod || method === unwatchMethod
 }
 
 /**
- * The peer's end of all subscriptions of one channel. It takes their results only to answer a `$pull`, so a slow channel needs no
- * queue, and all idle subscriptions together count as one running call.
+ * The server side of all subscriptions of one channel. It takes their results only when the caller sends a `$pull`. So a slow channel needs
+ * no queue, and all idle subscriptions together count as one running call.
  */
 export class ChannelSubscriptions {
   readonly #subscribe: Subscribe
   readonly #identify: () => Identified | CallError
   readonly #open = new Map<number, Subscription>()
-  /** The subscriptions that have a delivery, the longest waiting first. */
+  /** The subscriptions that have a result or an error ready, oldest first. */
   readonly #ready = new Set<number>()
-  /** Wakes each call that waits: the pull, and each `$watch` by its number. */
+  /** The functions that wake the waiting calls: the `$pull`, and each `$watch` under its subscription number. */
   readonly #waiting = new Map<number | 'pull', () => void>()
   /** The update that did not fit into the last reply. */
   #leftOver: Uint8Array | undefined
   #isClosed = false
 
-  /** @param identify checks the channel's credential as it is now */
+  /** @param identify checks the channel's current credential */
   constructor(subscribe: Subscribe, identify: () => Identified | CallError) {
     this.#subscribe = subscribe
     this.#identify = identify
   }
 
-  /** Answers `$watch`, `$pull` or `$unwatch` of an admitted caller. @throws CallError */
+  /** Handles a `$watch`, `$pull` or `$unwatch` call of an admitted caller. @throws CallError */
   async answer(who: Identified, header: CallHeader, body: Uint8Array, signal: Cancellation): Promise<Uint8Array> {
     this.#assertAwaited(signal)
     if (header.method === watchMethod) return this.#watch(who, header, body, signal)
@@ -91,7 +91,10 @@ export class ChannelSubscriptions {
     }
   }
 
-  /** A new hello can bring another credential, which must not keep the subscriptions of a revoked one alive. */
+  /**
+   * Checks that the channel still belongs to the caller that subscribed. Otherwise a new hello with another credential could keep the
+   * subscriptions of a revoked credential alive.
+   */
   #authorize({ caller }: Identified): Identified['token'] | CallError {
     const who = this.#identify()
     if (who instanceof CallError) return who
@@ -158,10 +161,13 @@ export class ChannelSubscriptions {
   }
 }
 
-/** A client can create any number of peer ids. So all clients of a token share one account, and so do all clients without a token. */
+/**
+ * Returns the key under which quotas count a caller. A client can create any number of peer ids, so all clients of a token share one
+ * account, and so do all clients without a token.
+ */
 function toAccount({ caller, kind, token }: Identified): string {
   if (kind === 'member') return caller
-  // The name is that of HTTP, so that a token has one limit for both protocols.
+  // Use the token's HTTP account name, so that one limit applies to both HTTP and libp2p.
   return token === undefined ? 'public' : toCallerName({ kind: 'http', token: token.name })
 }
 

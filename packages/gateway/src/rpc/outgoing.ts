@@ -26,7 +26,7 @@ import type { Router } from './router.js'
 export interface CallOut extends Omit<OutgoingCall, 'kind'>, Pick<Call, 'kind'> {
   /** The contract that an object calls. An operator's call has none, and goes to its `version`. */
   readonly contractId?: string
-  /** Chooses the class and version anew for each attempt. @throws CallError */
+  /** Chooses the class and version again for each attempt. @throws CallError */
   readonly at?: () => CalledClass
 }
 
@@ -45,6 +45,7 @@ export interface OutgoingInit {
 
 const never = new AbortController().signal
 
+/** Sends this peer's calls and subscriptions to other peers, or to its own service. */
 export class Outgoing {
   readonly counters: Readonly<RetryCounters>
   readonly watcher: Watcher
@@ -94,7 +95,7 @@ export class Outgoing {
     return isQueued ? this.#caller.send(peer, onward, request) : this.#caller.call(() => [peer], onward)
   }
 
-  /** Passes an answer through, and reports a peer that refuses the call because of a fork. */
+  /** Returns the response unchanged, and reports a peer that rejects the call because of a fork. */
   #notingFork(peer: string, answer: Promise<Uint8Array>): Promise<Uint8Array> {
     return answer.catch((thrown: unknown) => {
       if (thrown instanceof CallError && thrown.code === 'Diverged') this.#init.onOtherHistory?.(peer)
@@ -103,7 +104,7 @@ export class Outgoing {
   }
 }
 
-/** Stands in for a channel when this peer watches its own service. */
+/** Creates an in-process substitute for a channel, through which this peer subscribes to its own service. */
 function createOwnSubscriptions({ self, subscribe }: OutgoingInit): Pick<Channel, 'request'> {
   const who = { caller: self, kind: 'member' } as const
   const subscriptions = new ChannelSubscriptions(subscribe, () => who)
@@ -123,8 +124,8 @@ interface ContractCall {
 }
 
 /**
- * Makes one attempt of a call, at a version that has the called contract (R2). If the receiver refuses that version, its refusal lists
- * the served ones, and the call goes to the next of them with the contract.
+ * Makes one attempt of a call, at a version that has the called contract (R2). If the receiver rejects that version, its error lists the
+ * served versions. The call then goes to the next served version that has the contract.
  *
  * @throws CallError NotYet if the receiver may serve the contract later, or Diverged if no version has the contract any more
  */
@@ -144,7 +145,7 @@ async function sendToContract(log: VersionLog, call: ContractCall, send: Send): 
       left = left.toSpliced(left.indexOf(at), 1)
       at = firstServed(left, thrown.detail.served)
       if (at !== undefined) continue
-      // Only a queued call can wait until the root has decided a fork.
+      // After a fork error, only a call from the outbox is retried. Other calls cannot wait until the root role has resolved the fork.
       const waits = forkCodes.includes(thrown.code) ? call.isQueued : mayServeLater(log, versions, thrown)
       throw waits || awaitsOwnRollback(call, versions, thrown) ? new CallError('NotYet', thrown.detail) : thrown
     }
@@ -162,7 +163,10 @@ function refusesVersion(thrown: unknown): thrown is CallError {
   return ['NotYet', 'Superseded', 'Retired', ...forkCodes].includes(thrown.code)
 }
 
-/** Peers revert one after the other. A queued call must wait for the sender's turn, whose rollback can convert it to the old contract. */
+/**
+ * Whether a queued call that got `Superseded` should wait. Peers revert at different times, so this peer may still roll back too. That
+ * rollback can convert the call to the old contract.
+ */
 function awaitsOwnRollback(
   { isQueued, routes }: ContractCall,
   versions: readonly CalledClass[],

@@ -21,7 +21,7 @@ export interface RouterInit {
   /** Returns the routing table for all versions. Runs on every call, so it must be fast. */
   readonly routes: () => Routes
   readonly host: Pick<CallPort, 'call'>
-  /** Describes the methods of a revision, for the scopes of tokens. */
+  /** Returns the description of a revision's methods, which is needed to check a token's scope. */
   readonly facadeOf?: (revision: number) => FacadeDescription | undefined
   /** Receives the outcome of every call, even if the router has refused the call. */
   readonly record: CallRecord
@@ -43,7 +43,7 @@ interface RoutedCall {
   readonly remainingMs: number
 }
 
-/** Sends a call on to the host process, or refuses it. @throws CallError, and nothing else */
+/** Forwards a call to the host process, or rejects it. @throws CallError, and nothing else */
 export type Router = (caller: string, header: CallHeader, body: Uint8Array, call: RoutedCall) => Promise<Uint8Array>
 
 const retryAfterMsDefault = 200
@@ -68,13 +68,13 @@ export function createRouter(init: RouterInit): Router {
     if ((header.hops ?? 0) > hopsMax) throw failed(caller, header, tooManyHops(header))
     const routing = routeCall(header, init.routes(), notYetRetryAfterMs)
     if ('refusal' in routing) {
-      // Only members have documents to fetch.
+      // Notify only if the caller is a member, because a client has no trust documents that this peer could fetch.
       if (routing.news && call.from === 'member' && isNewsDue(caller)) init.onHigherVersion?.(caller, version)
       throw failed(caller, header, routing.refusal)
     }
     if (call.token !== undefined) assertCallInScope(call.token, header, body, init.facadeOf?.(routing.revision))
     const isFromObject = (header.hops ?? 0) > 0
-    // The question `$committed` passes through the host as a trivial call, so that it waits for the end of a switch.
+    // A `$committed` call is sent through the host as a trivial call, so that it waits until a running switch has ended.
     const asksIfCommitted = isFromObject && header.method === committedMethod
     const method = asksIfCommitted ? contractMethod : header.method
     try {
@@ -99,14 +99,15 @@ function tooManyHops({ className, method, hops, trail }: CallHeader): CallError 
 }
 
 /**
- * Where a call goes, or why it is refused. If `news` is true, the caller seems to have trust documents that this peer does not have yet.
+ * The revision that serves a call, or the error that rejects it. If `news` is true, the caller seems to have trust documents that this peer
+ * does not have yet.
  */
 export type Routing =
   | { readonly revision: number; readonly isProvisional?: true }
   | { readonly refusal: CallError; readonly news: boolean }
 
 /**
- * Selects the object or simulation object that answers a call (R2), or refuses the call before any code runs (R3). Reads only the header.
+ * Selects the object or simulation object that serves a call (R2), or rejects the call before any code runs (R3). Reads only the header.
  *
  * @param retryAfterMs - when to retry if this peer does not serve the version yet
  */
@@ -184,7 +185,7 @@ function notYet(message: string, routes: Routes, retryAfterMs: number): CallErro
   return new CallError('NotYet', { ...describe(routes, `${message}: ${servedText(routes)}`), retryAfterMs })
 }
 
-/** The detail that every refusal includes. It lists the served versions, so that the caller can choose one or upgrade (§14). */
+/** Builds the error detail that every rejection includes. It lists the served versions, so that the caller can choose one or upgrade (§14). */
 function describe(routes: Routes, message: string): Omit<CallErrorDetail, 'executed'> {
   return { message, newest: routes.newest, ...defined({ served: routes.served }) }
 }

@@ -28,7 +28,10 @@ import { ChannelSubscriptions, isSubscriptionMethod } from './channel-subscripti
 import { Outgoing, type CallOut, type OutgoingInit } from './outgoing.js'
 import { createRouter, type Router, type RouterInit } from './router.js'
 
-/** Returns the part of this peer's hello that another peer or a client may get, if any. `theirs` is its hello, if that has arrived. */
+/**
+ * Returns the part of this peer's `Hello` message that another peer or a client may see, if any. `theirs` is the remote `Hello`, if it has
+ * arrived.
+ */
 export type HelloFilter = (own: Hello, peer: string, theirs: Hello | undefined) => Hello | undefined
 
 export interface RpcInit
@@ -39,11 +42,9 @@ export interface RpcInit
   readonly overlay: Pick<Overlay, 'peerId' | 'openStream' | 'handle'>
   /** Returns this peer's current hello, the first message on each connection. The remote hello must have the same network id. */
   readonly hello: () => Hello
-  /**
-   * Returns the filter for the hellos of a private network. Undefined means that all may get the whole hello.
-   */
+  /** Returns the filter for the hellos of a private network. Undefined means that every peer and client gets the complete hello. */
   readonly helloFilter?: () => HelloFilter | undefined
-  /** Returns the addresses of a member for a client. Default: none. */
+  /** Looks up the addresses of a member on behalf of a client. Default: no addresses. */
   readonly locate?: (peer: string) => Promise<readonly string[]>
   readonly access: Pick<Access, 'guard'>
   /** Runs when another peer or client sends its hello: once after connecting, and again after each change. */
@@ -108,7 +109,7 @@ export class Rpc {
     this.counters = this.#outgoing.counters
   }
 
-  /** See `Outgoing.call`. */
+  /** Calls another peer, or this peer's own service. See `Outgoing.call`. */
   call(call: CallOut): Promise<Uint8Array> {
     return this.#outgoing.call(call)
   }
@@ -118,7 +119,7 @@ export class Rpc {
     return this.#outgoing.watcher.watch(query)
   }
 
-  /** Call it before the overlay starts. */
+  /** Registers the handler for incoming RPC streams. Call it before the overlay starts. */
   start(): Promise<void> {
     return this.#init.overlay.handle(rpcProtocol, (stream, peer) => this.#accept(stream, peer), {
       maxInboundStreams: streamsPerConnectionMax
@@ -129,7 +130,7 @@ export class Rpc {
   async stop(): Promise<void> {
     clearTimeout(this.#helloTimer)
     this.subscriptions.stop()
-    // A waiting pull would delay the end of its channel.
+    // Close the subscriptions first, because a waiting `$pull` call would delay the closing of its channel.
     this.#outgoing.watcher.close()
     for (const greeted of this.#pool.all()) this.#subscriptionsOf.get(greeted)?.close()
     await this.#pool.close()
@@ -158,7 +159,7 @@ export class Rpc {
     return this.#pool.peers()
   }
 
-  /** Connects a client within this process. It passes the same checks as one that libp2p has authenticated with this id. */
+  /** Connects an in-process client. It passes the same checks as a remote client that libp2p has authenticated with this id. */
   async connectClient(id: string, credential: Pick<Hello, 'token'>): Promise<Greeted> {
     const [transport, accepted] = createTransportPair()
     const { format, network, instar } = this.#init.hello()
@@ -172,7 +173,7 @@ export class Rpc {
     { signal, isAsked }: { signal?: AbortSignal; isAsked?: true }
   ): Promise<Greeted> {
     let hello = this.#helloFor(peer, undefined)
-    // The other end's credential decides what it gets, so wait for that.
+    // In a private network, the remote credential decides how much of this peer's hello is sent. So wait for the remote hello first.
     const waits = isAsked && this.#init.helloFilter?.() !== undefined
     const identify = this.#init.access.guard(peer)
     let theirHello: Hello
@@ -223,13 +224,13 @@ export class Rpc {
     const own = this.#init.hello()
     const filter = this.#init.helloFilter?.()
     if (filter === undefined) return own
-    // The other end needs a hello before it can call, and so learn why it is refused.
+    // Always send at least a minimal hello. Without one, the remote end could not make a call, and so would not learn why it is rejected.
     return (
       filter(own, peer, theirs) ?? { format: own.format, network: own.network, role: 'peer', versions: [], instar: '' }
     )
   }
 
-  /** A caller gets addresses only if its hello would have some too. */
+  /** Returns the addresses of a member. A caller gets them only if it may also see the addresses in this peer's hello. */
   async #locate(caller: string, theirs: Hello, body: Uint8Array): Promise<Uint8Array> {
     const mayKnow = this.#helloFor(caller, theirs).addresses !== undefined
     const addresses = mayKnow ? await this.#init.locate?.(new TextDecoder().decode(body)) : undefined
@@ -258,7 +259,7 @@ export class Rpc {
     }
   }
 
-  /** Like `helloChanged`, but sends at once, so that the next call finds the new hello at the receiver. */
+  /** Like `helloChanged`, but sends immediately, so that the receiver has the new hello before the next call arrives. */
   sendHello(): void {
     clearTimeout(this.#helloTimer)
     this.#helloTimer = undefined
@@ -277,7 +278,7 @@ export class Rpc {
   }
 }
 
-/** Leaves out the addresses, because every hello contains a new random selection of them. */
+/** Serializes a hello for comparison. Leaves out the addresses, because every hello contains a new random selection of them. */
 function withoutAddresses({ addresses: _, strangers: __, ...rest }: Hello): string {
   return JSON.stringify(rest)
 }

@@ -84,7 +84,7 @@ export function createRuntime(request: LoadRequest, hooks: RuntimeHooks, members
 
 const tallyMs = 50
 
-/** Adds up the outgoing calls of each version for a moment, because a message to the peer would cost more than a call. */
+/** Batches the counts of each version's outgoing calls, because one message to the peer per call would cost more than the call itself. */
 function tallyCalls(report: (tally: OutgoingTally) => void): (call: EndedCall) => void {
   const tallies = new Map<number, OutgoingTally>()
   const flush = (): void => {

@@ -41,7 +41,7 @@ import { serveCall } from '../protocol/watch-report.js'
 import { Watch } from '../watchdog/watch.js'
 
 /**
- * The main module of a host process, which runs the service's code (§10). The process loads the code, opens the state, and then answers
+ * The main module of a host process, which runs the service's code (§10). The process loads the code, opens the state, and then serves
  * calls. The peer pauses calls only after the code is loaded, so the pause lasts only as long as opening the state.
  */
 let loaded: LoadRequest | undefined
@@ -111,7 +111,7 @@ async function open(signal: AbortSignal): Promise<StateMeta> {
     const meta = await opened.open(signal)
     if (loaded?.scratch === true) await rehearseBuilds(opened)
     serve()
-    // The watchdog would take a breakpoint for an endless loop.
+    // The watchdog stays off under a debugger, because it would mistake a breakpoint for an endless loop.
     if (loaded?.inspectPort === undefined) watch.serving(loaded?.scratch !== true)
     else closeDebugger = listenForDebugger(loaded.inspectPort)
     for (const revision of opened.stats().building) hooks.emit('building', { revision, entries: 0, bytes: 0, dirty: 0 })
@@ -164,7 +164,7 @@ const onCall: CallHandler = (header, body, { cancellation: signal }) => {
     args: body,
     signal
   }
-  // The peer sends calls only after this process has answered the `open` request.
+  // The peer sends calls only after this process has responded to the `open` request.
   const serving = runtime
   if (serving === undefined) throw new InstarError('HostFailed', 'The host is not open.')
   const served = { caller, revision, method }
@@ -193,15 +193,12 @@ function measure(): HostMeasures {
   }
 }
 
-/** A receiver's error can quote an argument, and so a configuration value of this peer. */
+/** Redacts the failure reason of a queued call. The receiver's error can quote an argument, which may contain a configuration value of this peer. */
 function redactReason<Call extends { readonly reason?: string }>(call: Call): Call {
   return { ...call, ...defined({ reason: redact?.(call.reason) }) }
 }
 
-/**
- * Redacts configuration values from a call's error. `Failed` errors are left unchanged, because they are deliberate answers from the
- * service.
- */
+/** Redacts configuration values from a call's error. `Failed` errors are left unchanged, because they are deliberate responses from the service. */
 function withoutSecrets(answer: Promise<Uint8Array>): Promise<Uint8Array> {
   const hide = redact
   if (hide === undefined) return answer
@@ -211,7 +208,7 @@ function withoutSecrets(answer: Promise<Uint8Array>): Promise<Uint8Array> {
 }
 
 /**
- * For tests: kills the process after it has stored a command and before it answers. When the caller repeats the command, it must not run a
+ * For tests: kills the process after it has stored a command and before it responds. When the caller retries the command, it must not run a
  * second time (R12).
  */
 async function dieAfter(count: number, answered: Promise<Uint8Array>): Promise<Uint8Array> {
@@ -231,12 +228,12 @@ function serve(): void {
 }
 
 function outgoing({ args, signal, request, contractId, ...call }: OutgoingCall): Promise<Uint8Array> {
-  // A query that needs another peer is then refused with `Failed`, which does not stop its release (R23).
+  // In a replay, a query that calls another peer then ends with `Failed`. That error does not stop the release (R23).
   if (loaded?.replayAtMs !== undefined)
     return Promise.reject(new CallError('Unreachable', { message: 'a replay reaches no peer', executed: 'no' }))
   if (channel === undefined || loaded?.scratch === true)
     return Promise.reject(new InstarError('HostFailed', 'A rehearsal cannot call other peers.'))
-  // The peer adds the real chain id later. So on this channel, that header field is free for the contract id.
+  // The contract id travels in the header field `chainId`, which is unused on this channel. The peer sets the real chain id later.
   return channel.request({ ...call, chainId: contractId, seq: 0, doneBelow: 0, ...request }, args, { signal })
 }
 
@@ -278,13 +275,13 @@ async function copyState(
   return runtime.copyState(to, { signal, sample, onProgress })
 }
 
-/** Returns a part of the runtime that exists only while the host accepts calls. */
+/** Returns the given part of the runtime, such as its timers. Throws `Stopped` if the part is missing, because the host accepts no calls. */
 function served<T>(part: T | undefined): T {
   if (part === undefined) throw new InstarError('Stopped', 'The host is being replaced: try again.')
   return part
 }
 
-/** The folder of a bundle is named after its id. */
+/** Extracts the bundle id from a module's URL. The folder of a bundle is named after that id. */
 function bundleOf(url: string): string | undefined {
   return /\/([0-9a-f]{64})\/files\//.exec(url)?.[1]
 }

@@ -1,4 +1,4 @@
-/** The headers that choose a variant of a public response. Any other header may identify a user. */
+/** The request headers that only select a variant of a public response, such as its language. Any other header may identify a user. */
 const variantHeaders = new Set(['accept-language', 'host', 'x-forwarded-host', 'x-forwarded-proto'])
 const varyCharactersMax = 500
 const sharedDirective = /^(public|private|s-maxage)\b/i

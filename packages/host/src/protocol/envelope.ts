@@ -57,7 +57,7 @@ export async function answerInEnvelope(
     return encodeValue([last.status, [...last.headers, ...cookies], result] satisfies Result)
   } catch (thrown) {
     if (read.length === 0 || !(thrown instanceof CallError) || thrown.detail.http === undefined) throw thrown
-    // Proxies also cache some refusals, such as 404.
+    // Proxies also cache some error responses, such as 404, so these need cache headers too.
     const refusal = { ...thrown.detail.http, headers: withCacheHeaders(thrown.detail.http.headers, read) }
     throw new CallError(thrown.code, { ...thrown.detail, http: refusal })
   }

@@ -30,7 +30,7 @@ import type { OutgoingTally, StageDetail } from '@instar/driver'
 
 // A peer and its host process use two connections: Node's IPC channel for the requests and events below, and a socket for calls.
 
-/** A request has one argument and one answer. The host can report progress before it answers. */
+/** A request has one argument and one response. The host can report progress before it responds. */
 interface Request<Argument, Answer, Progress = never> {
   readonly argument: Argument
   readonly answer: Answer
@@ -42,13 +42,13 @@ export interface HostRequests {
   /** Imports all modules and native code. None of the service's code runs before this request. */
   load: Request<LoadRequest, readonly FacadeDescription[]>
   /**
-   * Opens the state, runs the transforms that are due, and then answers calls. Cancelling makes the request fail, unless the state has
+   * Opens the state, runs the transforms that are due, and then serves calls. Cancelling makes the request fail, unless the state has
    * already been upgraded.
    */
   open: Request<void, StateMeta, StageReport>
-  /** Changes the served versions without restarting the process. The answer is undefined if the change needs a new process. */
+  /** Changes the served versions without restarting the process. The response is undefined if the change needs a new process. */
   takeOver: Request<HostPlan, (TakenOver & { readonly facades: readonly FacadeDescription[] }) | undefined>
-  /** Builds the new state for the next host process, while the current host keeps answering calls. */
+  /** Builds the new state for the next host process, while the current host keeps serving calls. */
   prepare: Request<HostPlan, void>
   /** Returns a message listing the configuration values that are missing or invalid for the loaded code. */
   checkConfig: Request<ConfigValues, string | undefined>
@@ -67,13 +67,13 @@ export interface HostRequests {
   /** Closes the state, so that another process can open it. The same process can also open it again. */
   close: Request<void, void>
   /**
-   * Deletes old states, except those with the given generation numbers. Answers with the remaining states, or undefined if no state is open
-   * or deletion failed.
+   * Deletes old states, except those with the given generation numbers. Returns the remaining states, or undefined if no state is open or
+   * deletion failed.
    */
   keepStates: Request<readonly number[] | 'all', readonly OldState[] | undefined>
-  /** Replaces the list behind `ctx.members` by this result of `encodeMembers`. The state need not be open. */
+  /** Replaces the list that `ctx.members` returns. The argument comes from `encodeMembers`. The state need not be open. */
   setMembers: Request<string, void>
-  /** Ends the reports on these runs of watched queries. */
+  /** Stops reporting stale results for these runs of watched queries. */
   forgetRuns: Request<readonly number[], void>
   /** These three requests are the methods of `TimerControl`. They fail with `Stopped` if the host accepts no calls. */
   takeDueTimers: Request<Parameters<TimerControl['takeDue']>, DueTimers>
@@ -94,17 +94,17 @@ export interface HostEvents {
   started: true
   /** A simulation object has finished building its state. The value is its class revision. */
   built: number
-  /** The progress of a simulation object that is building its own state. The host reports every unfinished build before it answers `open`. */
+  /** The progress of a simulation object that is building its own state. The host reports every unfinished build before it responds to `open`. */
   building: BuildProgress
-  /** The host can no longer write its state. It refuses commands and still answers queries. */
+  /** The host can no longer write its state. It refuses commands and still serves queries. */
   broken: HostFailure
   /** A simulation object failed. Either the host stops serving that object's version, or the peer has to roll back (§7). */
   simulationFailed: SimulationFailed
   /** The version on trial has written an entry that the old class cannot read (§8). The value identifies the entry. */
   unreadable: string
-  /** The results of these runs of watched queries are stale. */
+  /** The ids of the runs of watched queries whose results a write has made stale. */
   stale: readonly number[]
-  /** Outgoing calls have ended (§15). */
+  /** The counts of recently completed outgoing calls and of their errors (§15). */
   callsEnded: OutgoingTally
   /** The revisions (versions of the contract) that have pending timers; see `HostRuntimeInit.onTimers`. */
   timers: readonly number[]
@@ -119,8 +119,8 @@ export interface LoadRequest extends Pick<HostRuntimeInit, 'plan' | 'network' | 
   /** The path of each module. The key is the result of {@link moduleKey}. */
   readonly modules: Readonly<Record<string, string>>
   /**
-   * The kind of rehearsal, if any. `true` answers calls on an empty state or in a replay, without calls to other peers. `copy` runs the transform on a
-   * copy of the real state.
+   * The kind of rehearsal, or `false` if the host serves real calls. With `true`, the host serves calls on an empty state or in a replay,
+   * and cannot call other peers. With `copy`, it runs the transform on a copy of the real state.
    */
   readonly scratch: boolean | 'copy'
   /** The folder for the empty state of `warmUp`. Without it, the host does not warm up. */
@@ -129,11 +129,14 @@ export interface LoadRequest extends Pick<HostRuntimeInit, 'plan' | 'network' | 
   readonly inspectPort?: number | undefined
   /** The versions that the host would serve after a rollback. Set only for a rehearsal on a copy of the state (`scratch: 'copy'`). */
   readonly back?: HostPlan
-  /** The plan of the serving host. Set only for such a rehearsal, if the upgrade keeps the state as it is. */
+  /** The plan of the serving host. Set only for a rehearsal on a copy of the state, if the upgrade keeps the state as it is. */
   readonly running?: HostPlan
-  /** Set if the host answers replayed queries on a copy. `ctx.now()` returns this time, so that no entry expires between two versions. */
+  /**
+   * Set if the host serves replayed queries on a copy. `ctx.now()` returns this fixed time, so that no entry expires between the old and
+   * the new version's replay.
+   */
   readonly replayAtMs?: number
-  /** For tests: the process kills itself after this many commands, before it answers the last one. */
+  /** For tests: the process kills itself after this many commands, before it responds to the last one. */
   readonly dieAfterCommand?: number
 }
 
@@ -171,7 +174,7 @@ export const dataDescriptor = 4
 
 /**
  * The limits at both ends of the call socket. They are high because the peer sends all queued calls in one burst after a host switch.
- * Keepalive pings are off, because a process cannot answer them during a long computation.
+ * Keepalive pings are off, because a process cannot respond to them during a long computation.
  */
 export const hostChannelLimits: Partial<ChannelLimits> = Object.freeze({
   // Leave room for the headers of an HTTP call, on top of 4 MiB of arguments.
@@ -180,7 +183,7 @@ export const hostChannelLimits: Partial<ChannelLimits> = Object.freeze({
   pendingMax: 20_000,
   queuedBytesMax: 128 * 1024 * 1024,
   servingBytesMax: 128 * 1024 * 1024,
-  // No other stream shares this socket, and each write wakes the other process.
+  // Send large chunks, because no other stream shares this socket, and each write wakes the other process.
   sendBytes: 1024 * 1024,
   keepaliveMs: 0,
   silenceMs: 0,
@@ -191,5 +194,5 @@ export function moduleKey(ref: { readonly bundle: string; readonly entry: string
   return `${ref.bundle}/${ref.entry}`
 }
 
-/** The time limit that replaces shorter limits of a call at a peer with a debugger. */
+/** The timeout of calls at a peer with a debugger. It replaces shorter timeouts, so that a call survives a stop at a breakpoint. */
 export const breakpointMsMax = 3_600_000

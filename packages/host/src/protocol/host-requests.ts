@@ -1,7 +1,7 @@
 import { errorCodes, InstarError, messageOf, raiseWords, type ErrorCode, type ErrorDetail } from '@instar/core'
 import type { HostEvents, HostFailure, HostRequests } from './host-protocol.js'
 
-// The requests between a peer and its host process. This file contains both ends. Each answer repeats the id of its request.
+// The requests between a peer and its host process. This file contains both ends. Each response repeats the id of its request.
 
 type Name = keyof HostRequests
 type Argument<N extends Name> = HostRequests[N]['argument']
@@ -27,10 +27,10 @@ interface AskOptions<N extends Name> {
   readonly timeoutMs: number
   /** The error code if the request times out. Default: HostFailed. */
   readonly late?: ErrorCode
-  /** The error code if the process ends before it answers. Default HostFailed. */
+  /** The error code if the process ends before it responds. Default HostFailed. */
   readonly ended?: ErrorCode
   readonly signal?: AbortSignal | undefined
-  /** How long to wait for the answer after a cancellation, because the host may already have finished the request. Default 0. */
+  /** How long to wait for the response after a cancellation, because the host may already have finished the request. Default 0. */
   readonly graceMs?: number
   readonly onProgress?: ((progress: Progress<N>) => void) | undefined
 }
@@ -68,7 +68,10 @@ export class PeerEnd {
     this.#init = init
   }
 
-  /** @throws InstarError - the host's own error, Stopped if cancelled, or the code in the option `late` (timeout) or `ended` (exit) */
+  /**
+   * Sends a request to the host process, and returns its response.
+   * @throws InstarError - the host's own error, Stopped if cancelled, or the code in the option `late` (timeout) or `ended` (exit)
+   */
   async ask<N extends Name>(request: N, argument: Argument<N>, options: AskOptions<N>): Promise<Answer<N>> {
     const { name, send } = this.#init
     const { task, timeoutMs, late = 'HostFailed', ended = 'HostFailed', signal, graceMs = 0, onProgress } = options
@@ -107,7 +110,7 @@ export class PeerEnd {
       this.#init.events[message.event](message.value as never)
       return
     }
-    // An answer to an unknown request has arrived too late, and is dropped.
+    // A response to an unknown request has arrived too late, and is dropped.
     const request = this.#pending.get(message.id)
     if ('progress' in message) request?.onProgress?.(message.progress as never)
     else if ('answer' in message) request?.resolve(message.answer)

@@ -32,7 +32,7 @@ export type WatchReport =
 
 /** The limits that the watchdog thread enforces on a host process. */
 export interface WatchLimits {
-  /** How long the event loop is allowed to be blocked while the host answers calls. */
+  /** How long the event loop is allowed to be blocked while the host serves calls. */
   readonly stallMs: number
   /** The memory limit for the whole process, including buffers outside the heap. */
   readonly memoryMiB: number
@@ -82,7 +82,10 @@ export function parseReport(line: string): WatchReport | undefined {
   return undefined
 }
 
-/** @returns undefined if the value is neither a call nor null */
+/**
+ * Converts an untrusted value from a report to a call, or to null for "no call".
+ * @returns undefined if the value is neither a call nor null
+ */
 export function toServedCall(value: unknown): ServedCall | null | undefined {
   if (value === null) return null
   const { caller, revision, method, isAnswered } = (value ?? {}) as Record<string, unknown>
@@ -116,15 +119,21 @@ export interface Running {
   readonly method: string
 }
 
-/** A call that a host is answering. */
+/** A call that a host is serving. */
 export interface ServedCall extends FailedCall {
-  /** Set once the call has its answer. A timer that the call has started keeps its context, and may then work for other callers. */
+  /**
+   * Set once the host has responded to the call. A timer that the call started keeps the call's async context, but may by then be working
+   * for other callers.
+   */
   isAnswered?: true
 }
 
 const calls = new AsyncLocalStorage<ServedCall>()
 
-/** Runs `answer` in the context of a call. Within that context, `servedCall` returns the call, even after an `await` or in a timer. */
+/**
+ * Runs the given function in the async context of a call. Within that context, `servedCall` returns the call, even after an `await` or in a
+ * timer.
+ */
 export function serveCall<T>(call: ServedCall, answer: () => Promise<T>): Promise<T> {
   const answered = calls.run(call, answer)
   const mark = (): void => {

@@ -59,7 +59,7 @@ export async function rehearse<T>(
   }
 }
 
-/** Returns the part of an open host that takes calls. */
+/** Returns a narrow view of an open host: its plan, its façades and a function that calls it. */
 export function toVisited({ plan, facades, channel }: HostProcess): Visited {
   return { plan, facades, call: (header, body, signal) => channel.request(header, body, { signal }) }
 }
@@ -81,7 +81,7 @@ async function startRehearsalHost(
     ...init,
     modulePath: ref => modules.get(moduleKey(ref)) ?? init.modulePath(ref),
     stateDirectory: join(folder, 'state'),
-    // A serving class can replace the folder. This form of a mount follows no link.
+    // A serving class could replace the folder with a symbolic link. A mount in the form `{ from, to }` follows no link.
     reach: {
       read: readable,
       write: [{ from: folder, to: folder }],
@@ -92,7 +92,7 @@ async function startRehearsalHost(
   })
 }
 
-/** The order to rehearse on a copy, with the means to make that copy. */
+/** A request to rehearse on a copy of the state, together with the function that makes the copy. */
 export interface StateRehearsalInit extends RehearsalInit, StateRehearsal {
   /** The directory of the real state. The rehearsal only measures its size. */
   readonly stateDirectory: string
@@ -105,8 +105,8 @@ export interface StateRehearsalInit extends RehearsalInit, StateRehearsal {
  * Rehearses an upgrade once, on a copy of the real state. The result must pass the author's check, and contain only decodable entries.
  * `instar upgrade check` tests that a transform survives a crash (R13).
  *
- * The serving host makes the copy while it keeps answering calls. The transform runs in a separate low-priority process that can access
- * only the copy. The copy is deleted afterwards. This function never throws.
+ * The serving host makes the copy while it keeps serving calls. The transform runs in a separate low-priority process that can access only
+ * the copy. The copy is deleted afterwards. This function never throws.
  */
 export function rehearseState(init: StateRehearsalInit): Promise<StateRehearsalResult> {
   const { scratch, stateDirectory, log, now, onProgress } = init
@@ -130,7 +130,7 @@ export function rehearseState(init: StateRehearsalInit): Promise<StateRehearsalR
   })
 }
 
-/** These limits keep a large state from delaying an urgent patch. The time applies once to the copy, and once to `readEntry`. */
+/** These limits keep a large state from delaying an urgent patch. The time limit applies once to the copy, and once to `readEntry`. */
 const sampleLimits: SampleLimits = { entriesMax: 20_000, bytesMax: 16 * 1024 * 1024, durationMsMax: 5000 }
 
 /** Passes a sample of the real entries to the new `readEntry`, in a separate process. It runs and measures no upgrade. Never rejects. */
@@ -145,7 +145,8 @@ export function replaySample(init: StateRehearsalInit): Promise<StateRehearsalRe
       toReplay(await host.replayEntries(sampleLimits.durationMsMax, signal), init)
     ).catch((thrown: unknown): Replay => {
       if (!isVerdict(thrown, signal)) throw thrown
-      // The running code may have caused the hang or the crash. So the version does not fail, and a resume can accept it.
+      // The version that runs now may have caused the hang or the crash. So the new version does not fail, and the operator can accept it
+      // with a resume.
       const words = `did not finish: ${toClause(messageOf(thrown))}`
       return {
         isOfEntries: true,
@@ -165,7 +166,7 @@ function toReplay({ readCount, refused }: ReplayedEntries, { replays }: StateReh
   return { ...replay, differences: [{ kind: 'error', route: 'the new readEntry', words, isCaught: replays === true }] }
 }
 
-/** Has the serving host copy its state into `folder`. @throws NotTried */
+/** Makes the serving host copy its state into `folder`. @throws NotTried */
 export function copyInto(folder: string, init: StateRehearsalInit, sample?: SampleLimits): Promise<CopiedState> {
   const { signal, onProgress } = init
   onProgress({ stage: 'copying' })
@@ -188,7 +189,8 @@ export async function runOnCopy<T>(
   const { signal, log } = init
   const host = await startRehearsalHost(init, folder, kind)
   try {
-    // Prefer the host that answers calls, but only a little. A much lower priority would starve the rehearsal on a busy machine.
+    // Lower the rehearsal's priority below that of the serving host, but only a little. A much lower priority would starve the rehearsal on
+    // a busy machine.
     setPriority(host.pid, getPriority() + 2)
   } catch (err) {
     log.debug({ err }, 'could not lower the priority of a scratch process')

@@ -1,8 +1,9 @@
-// Replays the recent queries of a class, by the rules for programs (docs/concepts/health.md#the-replay). The running code answers them on
-// a copy of the state. The new code then upgrades that copy, and answers them too.
+// Replays the recent queries of a class, by the same rules as for programs (docs/concepts/health.md#the-replay). The running code serves
+// them on a copy of the state. The new code then upgrades that copy, and serves them too.
 //
-// The arguments can be secrets, so the peer drops all output and errors of these processes (R23). That is why the replay has a copy of its
-// own, and follows the rest of the rehearsal, whose errors the author needs. The copy is whole, because missing entries break good code.
+// The arguments can be secrets, so the peer drops all output and errors of these processes (R23). The author needs the errors of the rest
+// of the rehearsal, so the replay runs afterwards, on a copy of its own. The copy is complete, because even correct code fails if entries
+// are missing.
 
 import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -34,13 +35,16 @@ interface QueryReplayInit extends StateRehearsalInit {
 const copyLimits = { bytesMax: 256 * 1024 * 1024, durationMsMax: 10_000 }
 const tooLarge = 'the state is too large for a quick copy (`instar peer rehearse` has no limit)'
 
-/** A host has its data as soon as it is open. The wait only lets a busy moment of the machine pass. */
+/**
+ * How long the replay waits for a host to settle. A host has its data as soon as it is open, so the wait only covers a short load spike on
+ * the machine.
+ */
 const settleMs = 1000
 
-/** Ends a replay that can compare nothing. The message continues "because". */
+/** Thrown to skip a replay that cannot compare anything. The message is the reason, and is shown after the word "because". */
 class Skipped extends Error {}
 
-/** Whether a host with these facades answers a method as a query. */
+/** Whether a host with these façades serves the named method as a query. */
 export function offersQuery(facades: readonly FacadeDescription[], revision: number, name: string): boolean {
   const method = facades.find(each => each.revision === revision)?.methods.find(each => each.name === name)
   return method?.kind === 'query' && method.disallowed === undefined
@@ -86,7 +90,8 @@ async function replayOnCopy(init: QueryReplayInit, folder: string): Promise<Repl
   const baselines = await learnBaseline(queries, onFreshCopy, pace, (read, cause) => causes.set(read, cause))
   if (baselines.length === 0) throw new Skipped('the running release answers no recent query well on the copy')
   return withMutedHost(init, copy, 'the new release', async host => {
-    // An upgrade may disallow a method, or stop serving a version. Its signers have seen that.
+    // Skip the queries that the new release does not offer. An upgrade may disallow a method or stop serving a version, and its signers
+    // have approved that.
     const offered = baselines.filter(({ read }) => offersQuery(host.facades, read.revision, read.route))
     if (offered.length === 0) return skippedReplay('the new release offers none of the recent queries')
     for (const each of baselines) if (!offered.includes(each)) causes.set(each.read, 'unshared')
@@ -105,7 +110,10 @@ async function makeCopy(init: QueryReplayInit, folder: string): Promise<void> {
   }
 }
 
-/** Opens the copy with the plan of `init`, for the time of `work`. No error of this function quotes the process (R23). */
+/**
+ * Starts a host on the copy with the plan of `init`, and keeps it running until `work` ends. The errors of this function never quote the
+ * process's output, which may contain secrets (R23).
+ */
 async function withMutedHost<T>(
   init: StateRehearsalInit,
   { folder, replayAtMs }: { readonly folder: string; readonly replayAtMs: number },

@@ -12,13 +12,13 @@ export interface CallGateInit {
   readonly retryAfterMs: number
   readonly onSucceeded?: (header: HostCallHeader, body: Uint8Array) => void
   readonly onFailed?: (header: HostCallHeader, error: CallError, elapsedMs: number) => void
-  /** Counts the results and errors of each version. The peer uses these counts to judge a version's health (§15). */
+  /** Counts the results and errors of each version. The peer uses these counts to evaluate a version's health (§15). */
   readonly health?: Pick<HealthWatch, 'windowOf' | 'answered'> | undefined
 }
 
 const sendsMax = 2
 
-/** The unanswered calls of one host process that has exited. They wait here until the cause of the exit is known. */
+/** The in-flight calls of a host process that has exited. They wait here until the cause of the exit is known. */
 interface UnsettledCalls {
   readonly interrupted: Array<{ readonly call: PendingCall; readonly error: CallError }>
   /** Calls that timed out since the host last responded. The host may still be running them. */
@@ -109,7 +109,7 @@ export class CallGate {
 
   /**
    * Returns the calls that may have been running when `host` exited, one per caller and method. Timed-out calls are included, unless the
-   * host has answered any call since the timeout.
+   * host has responded to any call since the timeout.
    */
   underWay(host: HostChannel): readonly HostCallHeader[] {
     const { interrupted, overrun } = this.#unsettledOf(host)
@@ -213,7 +213,7 @@ export class CallGate {
         const error = toCallError(thrown)
         const elapsedMs = now() - sentAt
         const { isStored, http } = error.detail
-        // A stored error answers the repeat of a call, and that call was already counted.
+        // A stored error is the response to a duplicate call. The original call was already counted, so do not count it again.
         if (isStored !== true) health?.answered(window, header, elapsedMs, { code: error.code, status: http?.status })
         this.#failed(call, to, error, elapsedMs)
       }
@@ -251,7 +251,7 @@ export class CallGate {
     call.reject(new CallError('OutOfContract', { message, executed: 'unknown' }))
   }
 
-  /** Resends or fails a call that got no answer, because its host process either handed it back unexecuted or exited. */
+  /** Resends or fails a call that got no response, because its host process either handed it back unexecuted or exited. */
   #resendOrFail(call: PendingCall, from: HostChannel, error: CallError): void {
     const hostEnded = error.code === 'Unreachable'
     if (error.detail.executed === 'unknown') {

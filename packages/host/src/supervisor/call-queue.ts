@@ -18,7 +18,7 @@ export const defaultHoldLimits = Object.freeze({
   ageMaxMs: 30_000
 })
 
-/** A call that has not been answered yet. The peer tries each call on at most two host processes. */
+/** A call that has no response yet. The peer tries each call on at most two host processes. */
 export interface PendingCall {
   /** The position in the order of arrival. Waiting calls are sent in this order. */
   readonly order: number
@@ -27,7 +27,7 @@ export interface PendingCall {
   readonly signal: Cancellation
   readonly arrivedAt: number
   sends: number
-  /** Whether the call has run. It is `unknown` if a host exited without answering the call. */
+  /** Whether the call has run. It is `unknown` if a host exited without responding to the call. */
   executed: 'no' | 'unknown'
   readonly resolve: (result: Uint8Array) => void
   readonly reject: (error: CallError) => void

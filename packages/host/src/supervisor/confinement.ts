@@ -7,7 +7,7 @@ import { memoryReport } from '../watchdog/own-memory.js'
 import type { Reach } from '@instar/sandbox'
 
 /**
- * Returns the Node arguments that confine the host of a rehearsal with Node's permission model, also without a sandbox. The process:
+ * Returns the Node arguments that confine the host of a rehearsal with Node's permission model, even without a sandbox. The process:
  *
  * - can read Instar, its dependencies and the given folders
  * - can write only to the folders in `write`
@@ -38,7 +38,7 @@ export interface HostFolders {
   readonly scratch?: string | undefined
 }
 
-/** Returns what a serving host may use in its sandbox. The host itself reports a folder that is missing. */
+/** Returns the folders that a serving host may read and write in its sandbox. A missing folder is left out, and the host reports it itself. */
 export function reachOfHost(stateDirectory: string, folders: HostFolders | undefined): Reach {
   if (folders === undefined) return {}
   return {
@@ -50,8 +50,8 @@ export function reachOfHost(stateDirectory: string, folders: HostFolders | undef
 let found: readonly string[] | undefined
 
 /**
- * Lists the folders of this package, of the Instar packages that it uses, and of their dependencies. The rest of a clone is left out,
- * because it may hold keys. The first call decides, because the installation may be moved while the peer runs.
+ * Lists the folders of this package, of the Instar packages that it uses, and of their dependencies. The rest of a cloned repository is
+ * left out, because it may hold keys. The first result is cached, because the installation may be moved while the peer runs.
  */
 export function installedPaths(): readonly string[] {
   if (found !== undefined) return found

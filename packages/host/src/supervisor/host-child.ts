@@ -39,9 +39,9 @@ export interface SharedHostInit extends Pick<
   readonly log: Logger
   /** Returns monotonic milliseconds. */
   readonly now: () => number
-  /** Gets the runs of watched queries whose results are stale. After a switch, these are `all`. */
+  /** Receives the ids of the runs of watched queries whose results are stale. After a switch, it receives `all`. */
   readonly onStale?: ((ids: readonly number[] | 'all') => void) | undefined
-  /** Gets the event `exception` without secrets. Its shape is unchecked. */
+  /** Receives the host's `exception` event, with secrets redacted. The shape of the report has not been validated. */
   readonly onException?: ((report: unknown, plan: HostPlan) => void) | undefined
   /** How long a host's event loop may be blocked, and how much memory the process may use. Default: 10 s and 1.5 GiB. */
   readonly watch?: WatchLimits
@@ -58,11 +58,11 @@ export interface HostProcessInit
   extends SharedHostInit, Pick<HostRuntimeInit, 'plan' | 'config' | 'onSimulationFailed' | 'onUnreadable' | 'onBuilt'> {
   readonly onCall?: CallHandler
   readonly onCallsEnded?: (tally: OutgoingTally) => void
-  /** Whether the host runs `warmUp` while it loads. This helps only if another host answers calls meanwhile. Default: false. */
+  /** Whether the host runs `warmUp` while it loads. This helps only if another host serves calls meanwhile. Default: false. */
   readonly warmsUp?: boolean
   /** The port on which a debugger can attach. Default: none. */
   readonly inspectPort?: number | undefined
-  /** What the process may use in the sandbox. */
+  /** The folders and namespaces that the process may access in the sandbox. */
   readonly reach: Reach
   /** If set, the process is a rehearsal: it has no network and can access only some folders. */
   readonly scratch?: {
@@ -87,9 +87,9 @@ export const closeMs = 5_000
 /** How long to wait for the last output of an ended process. */
 const lastOutputMs = 100
 
-/** The operating system's process behind a `HostProcess`: its start, its pipes and output, and how it ended. */
+/** Manages the operating-system process of a `HostProcess`: its start, its pipes and output, and its exit. */
 export class HostChild {
-  /** Until the host has started, this is the id of its sandbox. */
+  /** The process id of the host. Until the host has started, it is the process id of the sandbox. */
   pid: number
   readonly channel: Channel
   readonly exited: Promise<HostProcessExit>
@@ -124,7 +124,7 @@ export class HostChild {
       ...defined({ onCall: init.onCall })
     })
     this.exited = this.#waitForExit(init, startedAt)
-    // A host whose data socket is closed cannot answer calls. It is about to end, or it sent an invalid frame.
+    // A host whose data socket is closed cannot serve calls. It is about to end, or it sent an invalid frame.
     void this.channel.closed.then(() => void setTimeout(() => void this.kill(), closeMs).unref())
     child.once('message', () => (this.pid = this.#started.pid()))
     child.on('message', (message: FromHost) => {
@@ -137,7 +137,7 @@ export class HostChild {
     })
   }
 
-  /** See `HostOutput.maybeHint`. The host's report may have any shape. */
+  /** Passes the message of an exception report to `HostOutput.maybeHint`. The report comes from the host, and may have any shape. */
   maybeHint(report: unknown): void {
     const { message } = (report ?? {}) as { message?: unknown }
     if (typeof message === 'string') this.#output.maybeHint(message)
@@ -171,7 +171,7 @@ export class HostChild {
       uptimeMs: init.now() - startedAt,
       ...defined({ watch: this.#watchReport, reported: this.crashMessage })
     }
-    // The users of `exited` must learn of the end before the open requests fail.
+    // Call `onEnded` only after `exited` has resolved, so that the code that awaits `exited` sees the exit before the pending requests fail.
     void this.exited.then(init.onEnded)
     return exit
   }

@@ -20,14 +20,17 @@ export interface RunningCall extends Running {
 export interface HostEnding {
   /** A human-readable sentence without a full stop. It says what happened, and which class, version and method were running. */
   readonly cause: string
-  /** The same sentence without the output of the process. Callers get this one. */
+  /** The sentence in `cause`, without the output of the process. Callers receive this text. */
   readonly words: string
   /** How the process failed. Undefined if it was killed from outside, for example by an operator. */
   readonly kind: 'stalled' | 'memory' | 'crashed' | undefined
   readonly blame: Blame | undefined
   /** The call during which the host failed. Undefined if no call was running, or if the call is unknown. */
   readonly by: ServedCall | undefined
-  /** The same call, unless a simulation object has failed while it mirrored the call. The call can then run without that object (P2). */
+  /**
+   * The call in `by`, unless the failure was in a simulation object's shadow method for that call. In that case the call is not blamed,
+   * because it can run without that object (P2).
+   */
   readonly culprit: ServedCall | undefined
 }
 
@@ -39,10 +42,9 @@ interface Blame extends Running {
 }
 
 /**
- * Determines why a host process exited, preferably from its watchdog's last report. Without a report, the unanswered calls are blamed,
+ * Determines why a host process exited, preferably from its watchdog's last report. Without a report, the in-flight calls are blamed,
  * provided that they all went to the same method and version.
- *
- * @param underWay - the calls that the host had not answered
+ * @param underWay - the calls to which the host had not responded
  */
 export function judge(
   exit: HostProcessExit,
@@ -94,9 +96,9 @@ export function isUnrelatedToBuild(ending: HostEnding | undefined): boolean {
 
 /** Whether this call crashed the host, and so must fail instead of being resent. */
 export function didCrashHost({ kind, blame, by, culprit }: HostEnding, call: Omit<RunningCall, 'className'>): boolean {
-  // The sender of a queued call would drop it after a failure, although a repair may still run it.
+  // Never fail a call from another peer's outbox. Its sender would drop it, although a later repair version may still be able to run it.
   if (call.session !== undefined && (call.hops ?? 0) > 0) return false
-  // If the call that started the work already has its answer, the waiting calls are innocent.
+  // If the call that started the crashing code already has its response, the calls that are still waiting did not cause the crash.
   if (culprit !== undefined) return culprit.isAnswered !== true && isSame(call, culprit)
   // Any of the running calls to this method may have brought down the host, so all of them fail.
   return by === undefined && kind !== 'crashed' && blame !== undefined && isOf(blame, call)
@@ -199,7 +201,7 @@ function fromCalls(
 
 const namedMax = 3
 
-/** Says how a host process ended, and which methods were running. The sentence has no full stop. */
+/** Describes how a host process ended, and which methods were running. The sentence has no full stop. */
 function sentenceOf(
   exit: HostProcessExit,
   plan: HostPlan,

@@ -15,7 +15,7 @@ import { moduleKey } from '../protocol/host-protocol.js'
 import type { HostProcessExit } from '../protocol/watch-report.js'
 import type { HostCallHeader } from '@instar/driver'
 
-/** Handles the exits of host processes: which code or call was at fault, and what follows for calls and callers. */
+/** Handles the exits of host processes. It determines which code or call was at fault, settles the in-flight calls, and may ban a caller. */
 export class HostExits {
   readonly bans: MethodBans
   readonly #gate: CallGate
@@ -41,8 +41,8 @@ export class HostExits {
   }
 
   /**
-   * Determines why a host process exited, and fails or resends its unanswered calls. If a call crashed the host, its caller may be
-   * banned from that method.
+   * Determines why a host process exited, and fails or resends its in-flight calls. If a call crashed the host, its caller may be banned
+   * from that method.
    */
   handle(host: HostProcess, exit: HostProcessExit, wasServing: boolean): HostEnding {
     const { plan, facades, channel } = host
@@ -59,14 +59,14 @@ export class HostExits {
 }
 
 interface MethodBansInit {
-  /** Whether committed code answers the calls at this contract revision. */
+  /** Whether a committed version serves the calls at this contract revision. */
   readonly isCommitted: (revision: number) => boolean
   /** Returns monotonic milliseconds. */
   readonly now: () => number
 }
 
 const firstMs = 30_000
-/** A longer ban would hide that a version keeps crashing, which takes three crashes in ten minutes. */
+/** The longest ban. Detecting a crash loop takes three crashes in ten minutes, so a longer ban would hide one. */
 const longestMs = 4 * 60_000
 const bansMax = 1024
 

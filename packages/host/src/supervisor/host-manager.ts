@@ -24,7 +24,7 @@ import { quiet, runSwitch, type Serving } from './run-switch.js'
 import { hostOptions, type HostManagerInit } from './host-options.js'
 import type { HostMeasures } from '../protocol/host-protocol.js'
 
-/** What the status and the metrics show of a peer's host process and its calls. */
+/** Statistics on a peer's host process and its calls, for the status and the metrics. */
 export interface HostStats extends Partial<HostMeasures> {
   readonly plan?: number
   readonly pid?: number
@@ -39,7 +39,7 @@ export interface HostStats extends Partial<HostMeasures> {
 
 const retryAfterMsDefault = 250
 
-/** Manages the host process of a peer, which runs the code of the service (§10). Its methods keep the contracts of `Driver`. */
+/** Manages the host process of a peer, which runs the code of the service (§10). Its methods behave as `Driver` specifies. */
 export class HostManager {
   readonly #init: HostManagerInit
   readonly #gate: CallGate
@@ -50,7 +50,7 @@ export class HostManager {
   #runningSwitch: { readonly cancel: AbortController; readonly done: Promise<SwitchResult> } | undefined
   readonly #exiting = new Set<Promise<void>>()
   #lastServed: Serving | undefined
-  /** Settles at the end of a switch that the engine has not ordered. Never rejects. */
+  /** Settles when a switch ends that this manager started itself, without an order from the engine. Never rejects. */
   #ownSwitch: Promise<unknown> | undefined
   #stopped = false
   #dieAfterCommand: number | undefined
@@ -66,7 +66,7 @@ export class HostManager {
       health: init.health,
       onSucceeded: (header, body) => {
         const host = this.#serving?.host
-        // The gateway samples the reads of a program.
+        // Sample only the calls of a class, because the gateway samples the reads of a program.
         if (host !== undefined && host.plan.object.program === undefined) init.sample?.add(header, body, host.facades)
       },
       onFailed: (header, error, elapsedMs) => this.#faults.callFailed(header, error, elapsedMs, this.#serving?.host)
@@ -109,8 +109,8 @@ export class HostManager {
   }
 
   /**
-   * Runs `work` while no host has the state open. Calls wait as in a switch, and a new host with the same plan answers them.
-   * Switches wait too.
+   * Runs `work` while no host has the state open. Calls wait as in a switch, and a new host with the same plan serves them. Switches wait
+   * too.
    *
    * @throws InstarError Stopped if no host is running, and the errors of `work` and of the switch
    */
@@ -136,12 +136,12 @@ export class HostManager {
     const switching = this.#switch(plan, {}, whileClosed)
     this.#ownSwitch = Promise.allSettled([switching]).then(() => (this.#ownSwitch = undefined))
     const switched = await switching
-    // The engine has not ordered this switch, so it learns only here that it must start a host.
+    // The engine did not order this switch, so notify it of the failure. Otherwise it would not start a new host.
     if (!switched.ok && !switched.restored && !this.#stopped) this.#init.onExit({ plan, cause: switched.error.message })
     return switched
   }
 
-  /** Does not wait for the exit, which takes longer than the whole pause of a switch. `stop` waits for it. */
+  /** Stops a host without waiting for its exit, which takes longer than the whole pause of a switch. `stop` waits for the exit. */
   #end(host: HostProcess): void {
     const ended = host.end().finally(() => this.#exiting.delete(ended))
     this.#exiting.add(ended)
@@ -193,13 +193,14 @@ export class HostManager {
       return await done
     } finally {
       this.#runningSwitch = undefined
-      // Wait until the engine has the result, so that the reruns get the new routes and count for the new version.
+      // Rerun the watched queries only after the engine has the switch's result. They then use the new routes, and count towards the new
+      // version's health.
       setImmediate(() => this.#init.onStale?.('all'))
     }
   }
 
   /**
-   * Copies the state while the host keeps answering calls. A switch to another host process interrupts the copy.
+   * Copies the state while the host keeps serving calls. A switch to another host process interrupts the copy.
    *
    * @throws InstarError Stopped, DiskFull, StateDamaged, HostFailed
    */
@@ -214,7 +215,7 @@ export class HostManager {
     return last && { plan: last.host.plan, facades: last.host.facades, meta: last.meta }
   }
 
-  /** Returns an error if the host can no longer write its state. Such a host refuses commands but still answers queries. */
+  /** Returns an error if the host can no longer write its state. Such a host refuses commands but still serves queries. */
   broken(): InstarError | undefined {
     return this.#serving === undefined ? undefined : this.#broken.get(this.#serving.host)
   }
@@ -234,12 +235,12 @@ export class HostManager {
     return (await this.#serving?.host.unreadConfig(values)) ?? []
   }
 
-  /** Passes the current members on to the host. */
+  /** Sends the current list of members to the host. */
   membersChanged(): void {
     this.#serving?.host.sendMembers()
   }
 
-  /** Ends the reports on these runs of watched queries. */
+  /** Stops reporting stale results for these runs of watched queries. */
   forgetRuns(ids: readonly number[]): void {
     this.#serving?.host.forgetRuns(ids)
   }
@@ -265,7 +266,7 @@ export class HostManager {
     return this.#serving.host
   }
 
-  /** Returns the number of calls since the peer started. Unlike `stats`, it does not ask the host process. */
+  /** Returns the number of calls since the peer started. Unlike `stats`, it does not query the host process. */
   callCount(): number {
     return this.#gate.counters().total
   }
@@ -328,8 +329,8 @@ export class HostManager {
     await this.#runningSwitch?.done.catch(() => undefined)
     const last = this.#serving
     this.#serving = undefined
-    // Every call gets an answer. The host process answers running calls, even those it interrupts, and the call gate answers queued and new
-    // calls.
+    // Every call gets a response. The host process responds to running calls, even those it interrupts, and the call gate rejects queued
+    // and new calls.
     const drained = last?.host.drain().catch((thrown: unknown) => this.#init.log.warn(messageOf(thrown)))
     this.#gate.close()
     await drained
@@ -351,7 +352,7 @@ export class HostManager {
       },
       dieAfterCommand: this.#dieAfterCommand
     })
-    // Skip the serving host, because the function `watch` handles its exit.
+    // Skip the serving host, because `#watch` handles its exit.
     void host.exited.then(exit => {
       if (this.#serving?.host !== host) this.#exits.handle(host, exit, false)
     })

@@ -9,13 +9,13 @@ import { reachOfHost, type HostFolders } from './confinement.js'
 import type { Fault } from './fault-record.js'
 import type { HostProcessInit, SharedHostInit } from './host-child.js'
 
-/** What a peer gives to its `HostManager`. */
+/** The options that a peer passes to its `HostManager`. */
 export interface HostManagerInit extends SharedHostInit {
   /** Returns the operator's configuration values for a new host. Default: none. */
   readonly config?: () => ConfigValues
   /** Checks the table files of the state for damage; see `StateTables.look`. Default: no check. @throws InstarError StateDamaged */
   readonly checkTables?: (signal: AbortSignal, restFactor: number) => Promise<void>
-  /** Returns a sentence if no host may open the data that is there now. Default: no check. */
+  /** Returns the reason why no host may open the current data, or undefined if a host may. Default: no check. */
   readonly dataProblem?: () => string | undefined
   /** Sends a call from the service to another peer, using the version specified in the call (R2). @throws CallError */
   readonly outgoing: (call: OutgoingCall) => Promise<Uint8Array>
@@ -37,13 +37,13 @@ export interface HostManagerInit extends SharedHostInit {
   readonly onBuilt?: (plan: HostPlan, revision: number) => void
   /** Whether a caller is admitted. Strangers cannot evict an admitted caller's sessions. Default: false. */
   readonly isAdmitted?: (caller: string) => boolean
-  /** Whether committed code answers the calls at this contract revision; see `MethodBans`. Default: true. */
+  /** Whether a committed version serves the calls at this contract revision; see `MethodBans`. Default: true. */
   readonly isCommitted?: (revision: number) => boolean
-  /** Returns an error if the peer currently refuses calls that can change the state (commands and flows). Queries are always answered. */
+  /** Returns an error if the peer currently refuses calls that can change the state (commands and flows). Queries are always served. */
   readonly refuseCommands?: () => CallError | undefined
   /** Set at a peer of `instar dev`. Its hosts do not warm up, because an early switch matters more there than a short pause. */
   readonly dev?: { readonly inspectPort?: number | undefined } | undefined
-  /** Gets the successful calls of a class, and keeps some queries for the next replay. Default: no replay of queries. */
+  /** Receives the successful calls of a class, and samples some queries for the next replay. Default: no replay of queries. */
   readonly sample?:
     | {
         add(header: HostCallHeader, body: Uint8Array, facades: readonly FacadeDescription[]): void
@@ -54,14 +54,14 @@ export interface HostManagerInit extends SharedHostInit {
   readonly health?: Pick<HealthWatch, 'windowOf' | 'answered' | 'callsEnded'>
   /** Callers are asked to retry after this time if no host is running. */
   readonly retryAfterMs?: number
-  /** Returns what the host of a plan may use in the sandbox, besides its state. */
+  /** Returns the folders that the host of a plan may access in the sandbox, besides its state. */
   readonly folders?: (plan: HostPlan) => HostFolders
   /** Where rehearsals keep their states. */
   readonly scratch: ScratchFolder
 }
 
 /**
- * Returns the options of a host process that come straight from the peer.
+ * Returns the options of a host process that are taken directly from the manager's options.
  *
  * @param currentPlan differs from `plan` once the process has taken over another plan
  */

@@ -38,11 +38,11 @@ import type { SwitchOptions } from '@instar/driver'
 const openMsDefault = 30_000
 /** Effectively no timeout: the longest delay that a timer accepts. Used for requests that run while the host keeps serving calls. */
 const anyMs = 2 ** 31 - 1
-/** How long to wait for the answer to a cancelled request before killing the process. Killing cannot damage the state (R13). */
+/** How long to wait for the response to a cancelled request before killing the process. Killing cannot damage the state (R13). */
 const cancelMs = 2_000
 /** The timeout for the `settle` request, which flushes the state. After a timeout, the host switch proceeds but takes longer. */
 const settleMs = 2_000
-/** The host enforces a deadline on running calls. The peer waits for the host's answer until this long after that deadline. */
+/** The host enforces a deadline on running calls. The peer waits for the host's response until this long after that deadline. */
 const answerMs = 1_000
 /** How long to wait for `keepStates`, which makes one durable write and measures the size of the remaining states. */
 const keepMs = 30_000
@@ -70,7 +70,7 @@ export class HostProcess {
     clear: (selection: QueuedCallSelection) =>
       this.#control.ask('clearOutbox', selection, { task: 'remove queued calls', timeoutMs: anyMs })
   }
-  /** The calls that the outbox has given up. All methods can throw InstarError Stopped or HostFailed. */
+  /** The queued calls that the outbox has stopped retrying. All methods can throw InstarError Stopped or HostFailed. */
   readonly deadLetters = {
     list: (query: QueuedCallQuery) =>
       this.#control.ask('listDeadLetters', query, { task: 'list its dead letters', timeoutMs: anyMs }),
@@ -136,7 +136,10 @@ export class HostProcess {
     return this.#facades
   }
 
-  /** @throws InstarError BundleLoadFailed, HostFailed, HostStartTimeout, ProcessNotStarted */
+  /**
+   * Makes the host import all modules of its plans.
+   * @throws InstarError BundleLoadFailed, HostFailed, HostStartTimeout, ProcessNotStarted
+   */
   async load(signal?: AbortSignal): Promise<void> {
     const { network, peer, stateDirectory, scratch, sandbox, dieAfterCommand } = this.#init
     const modules: Record<string, string> = {}
@@ -172,12 +175,12 @@ export class HostProcess {
   }
 
   /**
-   * Opens the state. Resolves when the host can answer calls. @throws InstarError TransformFailed, TransformTimeout, StateDamaged,
-   * HostFailed, DiskFull, Stopped
+   * Opens the state. Resolves when the host can serve calls.
+   * @throws InstarError TransformFailed, TransformTimeout, StateDamaged, HostFailed, DiskFull, Stopped
    */
   open({ signal, onStage }: SwitchOptions): Promise<StateMeta> {
     const { steps, reverse, rollback, limits } = this.#plan
-    // A copy of the state takes longer for a larger state, just like a transform.
+    // Copying the state for a rollback takes longer for a larger state, so the copy gets the same time limit as a transform.
     const copies = steps.length > 0 && rollback?.by === 'copy' ? 1 : 0
     // A rollback may run a reverse transform, so it gets the same time limit as an upgrade's transform (§8).
     const transforms = steps.filter(step => step.transform !== 'none').length + (reverse?.length ?? 0) + copies
@@ -209,7 +212,7 @@ export class HostProcess {
   }
 
   /**
-   * Builds the new state for the next host process, while the current host keeps answering calls; see `HostRuntime.prepare`.
+   * Builds the new state for the next host process, while the current host keeps serving calls; see `HostRuntime.prepare`.
    *
    * @throws InstarError TransformFailed, HostFailed, Stopped
    */
@@ -224,7 +227,7 @@ export class HostProcess {
     })
   }
 
-  /** Gives the host the current members, unless it has them. */
+  /** Sends the current list of members to the host, unless the list is unchanged since it was last sent. */
   sendMembers(): void {
     const members = this.#init.members?.()
     if (members === undefined || members === this.#sentMembers) return
@@ -234,7 +237,7 @@ export class HostProcess {
   }
 
   forgetRuns(ids: readonly number[]): void {
-    // The request fails only if the process has ended, and with it all its runs.
+    // Ignore errors. The request fails only if the process has exited, and then its runs of watched queries no longer exist.
     this.#control.ask('forgetRuns', ids, { task: 'forget queries', timeoutMs: anyMs }).catch(() => undefined)
   }
 
@@ -265,7 +268,7 @@ export class HostProcess {
   }
 
   /**
-   * Copies the state while the host answers calls; see `HostRuntime.copyState`.
+   * Copies the state while the host serves calls; see `HostRuntime.copyState`.
    *
    * @throws InstarError Stopped, DiskFull, StateDamaged, HostFailed
    */
@@ -309,7 +312,7 @@ export class HostProcess {
     })
   }
 
-  /** Refuses new calls and waits for the running ones. @throws InstarError DrainTimeout if the host does not answer */
+  /** Refuses new calls and waits for the running ones. @throws InstarError DrainTimeout if the host does not respond */
   drain(): Promise<{ readonly cut: number }> {
     const { drainMs } = this.#plan.limits
     return this.#control.ask('drain', drainMs, {
@@ -319,17 +322,17 @@ export class HostProcess {
     })
   }
 
-  /** @throws InstarError HostFailed */
+  /** Makes the host close the state, so that another process can open it. @throws InstarError HostFailed */
   close(): Promise<void> {
     return this.#control.ask('close', undefined, { task: 'close its state', timeoutMs: closeMs })
   }
 
   stats(): Promise<HostMeasures | undefined> {
-    // Ignore errors. If the host is too busy to answer, the status shows no measurements.
+    // Ignore errors. If the host is too busy to respond, the status shows no measurements.
     return this.#control.ask('stats', undefined, { task: 'measure itself', timeoutMs: answerMs }).catch(() => undefined)
   }
 
-  /** Deletes old states; see `HostRuntime.keepStates`. Resolves with undefined if the host does not answer. */
+  /** Deletes old states; see `HostRuntime.keepStates`. Resolves with undefined if the host does not respond. */
   keepStates(stay: readonly number[] | 'all'): Promise<readonly OldState[] | undefined> {
     // Ignore errors, because the next cleanup deletes any remaining old states.
     return this.#control

@@ -23,7 +23,7 @@ export class HostRecord {
   readonly #directory: string
   readonly #log: Logger
 
-  /** @param directory - is created when the first process is recorded */
+  /** @param directory - the folder for the records, which is created when the first process is recorded */
   constructor(directory: string, log: Logger) {
     this.#directory = directory
     this.#log = log

@@ -11,10 +11,10 @@ import { describeHostExit } from '../protocol/watch-report.js'
  * forever.
  */
 const settleRoundsMax = 20
-/** Flushing stops once a round takes less than this, because little new data may have been written in that time. */
+/** Flushing stops once a round takes less than this time, because only little new data can have been written during such a round. */
 const briefMs = 50
 
-/** The host process that is currently answering calls. */
+/** The host process that is currently serving calls. */
 export interface Serving {
   readonly host: HostProcess
   readonly meta: StateMeta
@@ -47,7 +47,7 @@ export interface SwitchInit {
 /**
  * Replaces the running host process by a new one. The stages are:
  *
- *     spawn → load → prepare → look → settle    the old process still answers calls
+ *     spawn → load → prepare → check → settle   the old process still serves calls
  *     hold → drain → close                      calls wait; the old process closes the state, but stays alive in case the switch fails
  *     open → activate                           the new process opens the state and runs the transforms
  *     release → end                             the new process gets the waiting calls; the old one ends
@@ -140,7 +140,7 @@ export async function runSwitch(init: SwitchInit): Promise<SwitchResult> {
   async function recover(error: InstarError): Promise<SwitchResult> {
     const untouched = init.serving()
     const restored = untouched ?? (previous && (await restore(previous)))
-    // The new process upgraded the state, but exited before it answered. The old version cannot run on the new state, so start the new
+    // The new process upgraded the state, but exited before it responded. The old version cannot run on the new state, so start the new
     // version again (R13).
     if (
       restored === undefined &&
@@ -211,7 +211,7 @@ export async function runSwitch(init: SwitchInit): Promise<SwitchResult> {
   }
 }
 
-/** @throws InstarError StateDamaged if the data is not as the peer left it */
+/** Checks that the data may be opened. @throws InstarError StateDamaged if the data is not as the peer left it */
 function assertData({ dataProblem }: SwitchInit): void {
   const problem = dataProblem?.()
   if (problem !== undefined) throw new InstarError('StateDamaged', problem)

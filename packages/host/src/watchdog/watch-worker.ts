@@ -92,8 +92,8 @@ function end(waitMs: number, toReport: (snapshot: StackSnapshot) => WatchReport)
 }
 
 /**
- * Reads a class's `name` property, because the identifier that V8 reports may be minified. The options stop the service's code from causing
- * side effects.
+ * The expression that reads a class's `name` property, because the identifier that V8 reports may be minified. The options stop the
+ * service's code from causing side effects.
  */
 const className = {
   expression: 'this?.constructor?.name',
@@ -103,7 +103,7 @@ const className = {
   timeout: evaluationMs
 } as const
 
-/** Asks the main thread which call it is serving, through a global function that `Watch` defines. */
+/** The expression that asks the main thread which call it is serving, through a global function that `Watch` defines. */
 const call = {
   expression: `globalThis[Symbol.for('${servedCallName}')]()`,
   returnByValue: true,

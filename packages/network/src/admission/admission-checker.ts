@@ -15,7 +15,10 @@ import {
 
 /** The announcement fields that this peer uses to decide whether the sender is admitted. */
 export interface Announcer extends Pick<Announcement, 'peer' | 'epoch'> {
-  /** The certificate in base64. With `verification`, a function runs only if the cached result is missing or outdated. */
+  /**
+   * The certificate in base64, or a function that returns it. With `verification`, the function runs only if the cached result is missing
+   * or outdated.
+   */
   readonly certificate?: string | (() => string | undefined) | undefined
   /** The cache for this certificate of this peer. Without it, the checker uses a cache of its own. */
   readonly verification?: Verification | undefined
@@ -23,10 +26,10 @@ export interface Announcer extends Pick<Announcement, 'peer' | 'epoch'> {
 
 /** The cached result of verifying one certificate of one peer. It depends on neither revocations nor time. Only the checker changes it. */
 export class Verification {
-  /** The fingerprint of the admission keys for which the result holds. */
+  /** The fingerprint of the admission keys with which the cached result was computed. */
   keys: string | undefined
   admission: Admission | undefined
-  /** When a confirmed certificate expires if its witness is revoked. */
+  /** The expiry that applies to a confirmed certificate if the witness that confirmed it is revoked. */
   provisionalUntilMs: number | undefined
 
   /** @param verifiedUnder the value of {@link verifiedUnder} that an earlier run has stored together with the certificate */
@@ -34,13 +37,13 @@ export class Verification {
     this.keys = verifiedUnder
   }
 
-  /** The fingerprint of the admission keys under which the signatures are valid, if they are. */
+  /** The fingerprint of the admission keys that verified the certificate's signatures. Undefined if the certificate is invalid. */
   get verifiedUnder(): string | undefined {
     return this.admission?.by === 'nothing' ? undefined : this.keys
   }
 }
 
-/** The checker caches this many certificates of callers and neighbours. Those in the roster bring their own cache. */
+/** The maximum number of cached verifications for callers and neighbours. Peers in the roster each have a separate cache. */
 const cachedMax = 10_000
 
 /** Checks a peer against the network's admission documents (R21). Only announcements from admitted peers influence decisions. */
@@ -65,7 +68,8 @@ export class AdmissionChecker {
     if (admission.by === 'nothing') return admission
     if (isRevoked(state, admission)) return notAdmitted('CertificateRevoked', 'its certificate was revoked')
     if (admission.witness === undefined || !isPeerRevoked(state, admission.witness)) return admission
-    // A thief of the witness's key could otherwise use expired tickets for ever.
+    // The witness is revoked, so the certificate counts as unconfirmed. Otherwise a thief of the witness's key could use expired
+    // invitations for ever.
     const { witness: _, ...provisional } = admission
     return { ...provisional, untilMs: verification.provisionalUntilMs ?? 0 }
   }
@@ -104,7 +108,10 @@ function certificateOf({ certificate }: Announcer): string | undefined {
   return typeof certificate === 'function' ? certificate() : certificate
 }
 
-/** A key's id is its hash. The fingerprint also covers the release, because another release may verify more strictly. */
+/**
+ * Hashes the ids and threshold of the admission keys. The ids suffice, because a key's id is its hash. The fingerprint also covers the
+ * release of Instar, because another release may verify more strictly.
+ */
 function fingerprintKeys(state: TrustState): string {
   const rules = [instarVersion, authorizedKeys(state, 'admission'), thresholdOf(state, 'admission')]
   return hash('sha256', JSON.stringify(rules), 'base64url')
@@ -140,10 +147,10 @@ export function countsAt(admission: Admission, wallMs: number): boolean {
 }
 
 /**
- * Treats a peer as a stranger if it first appears with a provisional certificate that has expired. The holder of an expired ticket can
- * backdate any number of those. They must not pass for lapsed members, which operators are asked to renew.
- *
- * @param before what this peer has decided about that peer so far
+ * Treats a peer as a stranger if it first appears with a provisional certificate that has already expired. The holder of an expired
+ * invitation can create any number of such backdated certificates. These peers must not appear as lapsed members, which operators are asked
+ * to renew.
+ * @param before the admission that this peer has recorded for that peer so far
  */
 export function unlessBackdated(admission: Admission, before: Admission | undefined, wallMs: number): Admission {
   if (admission.by === 'nothing' || before?.by === 'certificate' || wallMs < admission.untilMs) return admission

@@ -43,11 +43,14 @@ interface AdmissionCallbacks {
   readonly onChange: () => Promise<void>
   /** Runs when the certificate that this peer includes in its announcements changes. */
   readonly onOwnChange: () => void
-  /** Gets the time from which this peer's membership has lapsed, whenever that time changes. It is Infinity at first. */
+  /** Runs whenever the time at which this peer's membership lapses has changed. That time is initially Infinity. */
   readonly onLapseChange?: (lapsesAtMs: number) => void
   /** Syncs trust documents with a peer, connecting first if necessary. The sync also delivers any certificate queued for that peer. */
   readonly reach: (peer: string) => Promise<void>
-  /** Picks a live member whose release reads the pages of the admission document. The neighbours may all be too old to pass them on. */
+  /**
+   * Picks a live member whose release of Instar supports the pages of the admission document. All neighbours may run older releases, which
+   * cannot forward those pages.
+   */
   readonly pickPageSource?: () => string | undefined
 }
 
@@ -63,7 +66,10 @@ interface SubmittedCertificate {
   readonly outcome: 'kept' | 'handedOver' | 'waits'
 }
 
-/** How often the service rechecks this peer's certificates and dials one peer that should get or confirm a certificate, or may have a missing page. */
+/**
+ * How often the service rechecks this peer's certificates. Each time it also dials one peer: the recipient of a queued certificate, a
+ * witness, or a source of missing admission pages.
+ */
 const checkEveryMs = 60_000
 
 /**
@@ -92,7 +98,7 @@ export class AdmissionService {
     this.#mailbox = new Mailbox({ ...init, trusted })
   }
 
-  /** Call this once, before `start`. */
+  /** Sets the callbacks into the other services. Call this once, before `start`. */
   connect(callbacks: AdmissionCallbacks): void {
     this.#callbacks = callbacks
   }
@@ -133,9 +139,8 @@ export class AdmissionService {
   }
 
   /**
-   * Creates a certificate for this peer from the invitation in its ticket. Does nothing if the peer has a certificate, and the invitation
-   * was used here before or has expired.
-   *
+   * Creates a certificate for this peer from an invitation. If the peer already has a certificate, an expired or previously used invitation
+   * is ignored.
    * @throws InstarError BadTicket
    */
   async accept(invitation: BearerInvitation): Promise<void> {
@@ -150,7 +155,10 @@ export class AdmissionService {
     this.#checkOwn()
   }
 
-  /** Returns the certificates to send to a peer: one that is stored for it, and one of this peer that it can confirm. */
+  /**
+   * Returns the certificates to send to the given peer: any certificate queued for it, and this peer's unconfirmed certificate if that peer
+   * is a witness.
+   */
   waitingFor(peer: string): readonly Uint8Array[] {
     const own = this.#witnesses().includes(peer) ? this.#certificates.unconfirmed()?.bytes : undefined
     return [this.#mailbox.of(peer), own].filter(each => each !== undefined)
@@ -224,7 +232,7 @@ export class AdmissionService {
     return this.#callbacks
   }
 
-  /** Returns the peers that this peer still asks for a confirmation. */
+  /** Returns the witnesses that can still confirm this peer's provisional certificate. */
   #witnesses(): readonly string[] {
     const { peer: self, trust } = this.#init
     const named = this.#certificates.unconfirmed()?.certificate.awaits ?? []
@@ -268,7 +276,7 @@ export class AdmissionService {
   #checkOwn(): void {
     const text = this.own()?.text
     const judged = this.#peers.judge({ peer: this.#init.peer, epoch: Infinity, certificate: text })
-    // Strangers and revoked peers expect no certificate, so they do not wait for one.
+    // For a stranger or a revoked peer, the lapse time is Infinity, because such a peer has no renewed certificate to wait for.
     const lapsesAtMs = judged.by === 'certificate' ? judged.untilMs : judged.code === 'NeedsNewerTrust' ? 0 : Infinity
     if (lapsesAtMs !== this.#lapsesAtMs) this.#connected.onLapseChange?.(lapsesAtMs)
     this.#lapsesAtMs = lapsesAtMs

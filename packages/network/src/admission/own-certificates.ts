@@ -38,7 +38,7 @@ export class OwnCertificates {
    * the sender sends them again.
    */
   #waiting: Uint8Array[] = []
-  /** Each status request reads the certificates, and parsing them again would take a third of its time. */
+  /** Caches the parsed certificates. Each status request reads them, and parsing them again would take a third of the request's time. */
   readonly #parsed = new WeakMap<Uint8Array, Certificate>()
   #verified: { readonly under: TrustState | undefined; readonly texts: Map<string, boolean> } = {
     under: undefined,
@@ -88,7 +88,10 @@ export class OwnCertificates {
     for (const bytes of this.#waiting.splice(0)) await this.offer(bytes)
   }
 
-  /** Returns the certificate to announce. Without a valid one, it returns an expired one, so that others see a lapsed member. */
+  /**
+   * Returns the certificate to announce. If none is valid, it returns an expired one, so that other peers see this peer as a lapsed member
+   * and not as a stranger.
+   */
   current(): OwnCertificate | undefined {
     return this.#ranked(this.#kept)[0]
   }

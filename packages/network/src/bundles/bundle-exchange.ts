@@ -14,13 +14,13 @@ import { ProviderRecord } from './provider-record.js'
 export interface BundleExchangeInit {
   readonly store: BundleStore
   readonly overlay: Pick<Overlay, 'handle' | 'openStream'>
-  /** Whether a peer is admitted. Strangers cannot crowd such peers out of a download. */
+  /** Whether a peer is admitted. Strangers cannot displace admitted peers from a download. */
   readonly isAdmitted: (peer: string) => boolean
-  /** Whether this peer answers a peer that shows this pass, or none. */
+  /** Whether the given peer may download bundles from this peer. `pass` is the proof that an author runs that peer, if it has sent one. */
   readonly mayDownload: (peer: string, pass: string | undefined) => boolean
-  /** Whether a signed version names the bundle. This peer keeps no other bundle for another peer. */
+  /** Whether a signed version names the bundle. This peer downloads a bundle at another peer's request only if it is published. */
   readonly isPublished: (bundle: string) => boolean
-  /** Returns the pass that this peer shows, if an author runs it. */
+  /** Returns the pass that this peer sends with its requests, which proves that an author runs it. */
   readonly pass?: () => string | undefined
   /** The operator's limits for all transfers of bundles together, in megabits per second. */
   readonly mbits?: { readonly up?: number | undefined; readonly down?: number | undefined }
@@ -33,7 +33,7 @@ export interface BundleExchangeInit {
   readonly random?: () => number
 }
 
-/** A download on request ends if the request is not repeated for this long. */
+/** A download that `keep` has started stops if the request is not repeated within this time. */
 const requestLastsMs = 60_000
 
 /** Fetches bundles, which contain the code of upgrades, from other peers. Also sends complete and unfinished bundles to others. */
@@ -123,7 +123,10 @@ export class BundleExchange {
     return this.#copy(bundle)
   }
 
-  /** Asks a peer how much of a bundle it has. With `keep`, that peer downloads the rest from this one. Undefined without an answer. */
+  /**
+   * Queries a peer for how much of a bundle it has. If the last argument is true, that peer downloads the rest from this peer. Returns
+   * undefined if the peer does not respond.
+   */
   async copyAt(peer: string, bundle: string, keep: boolean): Promise<Copy | undefined> {
     const provider = this.#connect(peer)
     return provider.copy(bundle, keep).finally(() => provider.close())

@@ -31,7 +31,7 @@ export type FileRange = Pick<ChunkRef, 'path' | 'offset' | 'bytes'>
 
 type Stamp = Pick<Stats, 'ctimeMs' | 'mtimeMs' | 'ino' | 'nlink'>
 
-/** Remembers what the file system said about each file when it was verified, so that an unchanged file need not be read again. */
+/** Caches the metadata of each file at the time of its verification, so that an unchanged file need not be read again. */
 export class VerifiedFiles {
   readonly #stamps = new Map<string, Stamp>()
 
@@ -44,9 +44,10 @@ export class VerifiedFiles {
     const known = this.#stamps.get(path)
     if (known === undefined) return false
     if (known.ctimeMs === found.ctimeMs) return true
-    // Each new or removed hard link moves the change time. A program could forge the modification time, but it cannot write a shared file.
+    // Adding or removing a hard link changes the ctime, so files with several links are compared by inode and mtime. A program could forge
+    // the mtime, but it cannot write to such a shared file.
     if (known.nlink + found.nlink <= 2 || known.ino !== found.ino || known.mtimeMs !== found.mtimeMs) return false
-    // A file that is no longer shared may become writable, so its change time must count again.
+    // Record the new ctime. A file that is no longer hard-linked may become writable, so the next check must compare its ctime again.
     this.add(path, found)
     return true
   }
@@ -68,17 +69,20 @@ export function modeOf(file: ManifestFile | undefined): number {
   return file?.executable === true ? 0o700 : 0o600
 }
 
-/** Returns the content of a symbolic link. It is relative, so that the bundle's folder can be moved. */
+/** Returns the target to write into a symbolic link. It is relative, so that the bundle's folder can be moved. */
 export function linkText({ path, target }: { readonly path: string; readonly target: string }): string {
   return posix.relative(posix.dirname(`/${path}`), `/${target}`) || '.'
 }
 
-/** Smaller reads and writes are synchronous. For thousands of small files, the detour through Node's threads would take most of the time. */
+/** Reads and writes up to this size are synchronous. For thousands of small files, the overhead of Node's thread pool would take most of the time. */
 export const smallBytesMax = 64 * 1024
 const sliceMs = 4
 let yieldedMs = 0
 
-/** Lets the peer answer calls, if work on bundles has not done so for a few milliseconds. Call it before each synchronous file operation. */
+/**
+ * Yields to the event loop if bundle I/O has not yielded for a few milliseconds, so that the peer keeps serving calls. Call it before each
+ * synchronous file operation.
+ */
 export function maybeYield(): Promise<void> | undefined {
   if (performance.now() - yieldedMs < sliceMs) return undefined
   return setImmediate().then(() => void (yieldedMs = performance.now()))
@@ -122,7 +126,7 @@ export async function readChunkAt(
   }
 }
 
-/** Writes a chunk, and creates its file if necessary. Returns the new facts of the file. */
+/** Writes a chunk, and creates its file if necessary. Returns the file's new stats. */
 export async function writeChunkAt(
   folder: string,
   { path, offset }: ChunkRef,
@@ -145,13 +149,13 @@ export async function writeChunkAt(
   }
 }
 
-/** Returns the facts of a file, or undefined if they cannot be read. Does not follow a link. */
+/** Returns the stats of a file, or undefined if they cannot be read. Does not follow a symbolic link. */
 export async function statOf(path: string): Promise<Stats | undefined> {
   await maybeYield()
   try {
     return lstatSync(path, { throwIfNoEntry: false })
   } catch {
-    // Callers treat a file that they cannot reach like a missing one.
+    // Callers treat an inaccessible file like a missing one.
     return undefined
   }
 }
@@ -207,12 +211,15 @@ async function firstFlawOfFiles(
   return undefined
 }
 
-/** Whether a chunk's hash also proves its whole file. */
+/** Whether a file consists of this one chunk, so that verifying the chunk's hash also verifies the file. */
 export function isWholeFile(ref: ChunkRef, file: ManifestFile | undefined): boolean {
   return ref.bytes === file?.bytes && ref.sha256 === file.sha256
 }
 
-/** The hash of the file covers every byte. The hashes of its chunks were checked when the chunks arrived. */
+/**
+ * Compares a file with its hash, and describes a mismatch. That hash covers every byte, and the chunks' own hashes were checked when the
+ * chunks arrived.
+ */
 async function flawOfBytes(folder: string, file: ManifestFile): Promise<string | undefined> {
   const whole = createHash('sha256')
   const buffer = Buffer.allocUnsafe(Math.min(file.bytes, chunkBytes))

@@ -3,30 +3,30 @@ import { bundleLimits } from '../overlay/limits.js'
 import { bundleIdSchema, chunkNumbersSchema, messageBytesMax } from './piece.js'
 
 /**
- * The protocol for fetching bundles. It uses the frames of the rpc package, and its requests are JSON. An empty answer means that the peer
- * has nothing to give.
+ * The protocol for fetching bundles. It uses the frames of the rpc package, and its requests are JSON. An empty response means that the
+ * peer cannot provide the requested data.
  */
 export const bundleProtocol = '/instar/bundle/2'
-/** The maximum message size in bytes: the largest answer plus its header. */
+/** The maximum message size in bytes: the largest response plus its header. */
 export const bundleFrameBytesMax = bundleLimits.pieceBytesMax + messageBytesMax
 
-/** `pass` proves that an author runs the asking peer. A member needs none. */
+/** The fields of every request. `pass` proves that an author runs the requesting peer. A member needs no pass. */
 const asking = z.object({ bundle: bundleIdSchema, pass: z.string().max(2000).optional() })
 
 export const requestSchema = z.discriminatedUnion('ask', [
-  // The answer is one compressed part of the manifest.
+  // The response is one compressed part of the manifest.
   asking.extend({ ask: z.literal('manifest'), part: z.int().min(0).max(99) }),
-  // The answer is an `Offer` for some of these chunks.
+  // The response is an `Offer` for some of these chunks.
   asking.extend({ ask: z.literal('offer'), chunks: chunkNumbersSchema, takesDelta: z.boolean() }),
-  // The answer is a piece with the first of these chunks, and usually with all.
+  // The response is a piece: a compressed batch that holds at least the first of these chunks, and usually all of them.
   asking.extend({ ask: z.literal('piece'), chunks: chunkNumbersSchema }),
-  // The answer is the stored delta that begins with this chunk.
+  // The response is the stored delta that begins with this chunk.
   asking.extend({ ask: z.literal('delta'), first: z.int().min(0) }),
-  // The answer is a `Copy`. With `keep`, the asked peer downloads the bundle even if it will not run it.
+  // The response is a `Copy`. If the flag is set, the receiving peer downloads the bundle even if it will not run it.
   asking.extend({ ask: z.literal('copy'), keep: z.boolean() })
 ])
 
-/** A request as the asking peer writes it. */
+/** A request of the bundle protocol, in the form in which the sender encodes it. */
 export type BundleRequest = z.input<typeof requestSchema>
 
 export const offerSchema = z.object({
@@ -35,14 +35,17 @@ export const offerSchema = z.object({
   base: bundleIdSchema.optional()
 })
 
-/** The piece that a peer proposes to send next, with its estimated size. Only a delta has a `base`. */
+/**
+ * The batch of chunks that a peer proposes to send next, with its estimated size. Only a delta has a `base`, the bundle against which it is
+ * compressed.
+ */
 export type Offer = z.output<typeof offerSchema>
 
 const amount = z.number().min(0)
 
 export const copySchema = z.object({
   complete: z.boolean(),
-  /** The bytes of the bundle's files that are on disk, and those of all its files. */
+  /** `done` is the number of the bundle's bytes that are on disk, and `total` is the size of all its files. */
   done: amount,
   total: amount.optional(),
   /** The compressed bytes that arrive per second. */

@@ -14,9 +14,9 @@ import { compress, decodeBundleMessage, messageBytesMax, toRuns } from './piece.
 export interface BundleServerInit {
   readonly store: Pick<BundleStore, 'manifestBytes' | 'held'>
   readonly mayDownload: (peer: string, pass: string | undefined) => boolean
-  /** Says how much of a bundle this peer has. If a peer is given, also downloads the rest from that peer. */
+  /** Returns how much of a bundle this peer has. If `from` names a peer, this peer also downloads the rest from that peer. */
   readonly copy: (bundle: string, from: string | undefined) => Copy
-  /** How long a request for an offer waits for this peer's own download to bring a wanted chunk. */
+  /** How long a request for an offer may wait until this peer's own download delivers one of the requested chunks. */
   readonly offerWaitMs: number
   readonly rate: RateLimit | undefined
   readonly refusals?: Refusals
@@ -27,11 +27,14 @@ const notFound = new Uint8Array()
 const servingBytesMax = 2 * messageBytesMax
 const lookEveryMs = 100
 const queuedBytesMax = 4 * 1024 * 1024
-/** A download of more bytes keeps quick compression for some time, because a single thorough piece takes as long as five quick ones. */
+/**
+ * A download above this size stays on quick compression for `staysQuickMs` after each backlog. One piece at the high compression level
+ * takes as long as five quick ones.
+ */
 const thoroughBytesMax = 32 * 1024 * 1024
 const staysQuickMs = 500
 
-/** The download that another peer runs through one stream. */
+/** The state of one stream through which another peer downloads from this peer. */
 interface Receiver {
   readonly peer: string
   isLarge: boolean
@@ -42,9 +45,9 @@ interface Receiver {
 export class BundleServer {
   readonly #init: BundleServerInit
   readonly #offers = new WeakMap<HeldBundle, Offers>()
-  /** Compression uses one thread, so that the service and the journal keep the others. */
+  /** Runs compressions sequentially, so that they use one thread of Node's pool and leave the others to the service and the journal. */
   readonly #inTurn = pLimit(1)
-  /** The peer of each piece that is not packed yet, oldest first. */
+  /** The requesting peer of each piece that still waits for its compression, oldest first. */
   readonly #packingFor: string[] = []
   readonly #quotas: CallerQuotas
   readonly #channels = new Map<string, Set<Channel>>()
@@ -78,7 +81,7 @@ export class BundleServer {
         servingBytesMax,
         queuedBytesMax,
         silenceMs: 60_000,
-        // Many downloads can share one slow line.
+        // The timeout is long, because many downloads can share one slow link.
         stallMs: 180_000
       }
     })
@@ -117,7 +120,10 @@ export class BundleServer {
     }
   }
 
-  /** If a peer's pieces wait for each other, its line is faster than the compression. Quick compression then delivers them sooner. */
+  /**
+   * Compresses the requested chunks into a piece. If a peer's requests queue up, its link is faster than the compression, so a quicker
+   * compression level delivers them sooner.
+   */
   #piece(
     receiver: Receiver,
     bundle: string,

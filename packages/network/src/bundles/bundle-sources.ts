@@ -10,11 +10,11 @@ import {
 } from '@instar/core'
 
 /**
- * Returns the neighbours from which this peer may download a bundle. The code of a new version must wait until this peer has synced with an
- * admitted neighbour.
+ * Returns the neighbours from which this peer may download a bundle. For a new version's bundle, the list is empty until this peer has
+ * synced with an admitted neighbour.
  *
- * Otherwise strangers could deliver a new version, and withhold all announcements and halts. This peer would take the other peers for
- * silent, and would run the version before its turn (docs/internals/protocol/claims.md).
+ * Otherwise strangers could deliver a new version, and withhold all announcements and halts. This peer would consider the other peers
+ * silent, and would run the version ahead of the schedule (docs/internals/protocol/claims.md).
  */
 export function bundleSources(
   state: Readonly<PeerState>,
@@ -29,8 +29,9 @@ export function bundleSources(
 }
 
 /**
- * Whether most admitted neighbours still wait for the code of a bundle's version. The bundle is then on its way, and a search for other
- * sources would only slow it down: each new connection costs both ends a handshake and a sync, and all waiting peers would search at once.
+ * Whether most admitted neighbours are still waiting for the code of the bundle's version. The bundle is then still propagating, and a
+ * search for other sources would only slow it down. Each new connection costs both ends a handshake and a sync, and all waiting peers would
+ * search at the same time.
  */
 export function isStillSpreading(
   state: Readonly<PeerState>,

@@ -73,11 +73,14 @@ export class BundleStore {
     return this.#stored.has(bundle)
   }
 
-  /** Like {@link has}, but also finds a bundle whose folder was missing and is back. Its files are verified before they run. */
+  /**
+   * Like {@link has}, but also checks the disk, and so finds a bundle whose missing folder has been restored. Its files are verified before
+   * they run.
+   */
   async find(bundle: string): Promise<boolean> {
     if (this.has(bundle) || this.#removing.has(bundle)) return this.has(bundle)
     const found = new StoredBundle(this.#init.directory, bundle)
-    // A folder that cannot be read is as good as a missing one.
+    // Treat an unreadable folder like a missing one.
     const manifest = await found.manifestBytes().catch(() => undefined)
     if (manifest !== undefined && !this.has(bundle)) this.#stored.set(bundle, found)
     return this.has(bundle)
@@ -121,12 +124,18 @@ export class BundleStore {
     return readRange(join(this.folderOf(bundle), 'manifest.json'), part * manifestPartBytes, manifestPartBytes)
   }
 
-  /** Returns a complete bundle or a running download, as a source of pieces. It is not verified here, because each receiver verifies it. */
+  /**
+   * Returns a complete bundle or a running download, from which this peer can serve chunks to other peers. It is not verified here, because
+   * each receiver verifies the chunks.
+   */
   async held(bundle: string): Promise<HeldBundle | undefined> {
     return this.#stored.get(bundle)?.held() ?? this.#opened.get(bundle)
   }
 
-  /** Makes the deltas that lead from one stored bundle to another, and returns their size in bytes. Makes none if a bundle is missing. */
+  /**
+   * Creates the deltas from the stored bundle `base` to the stored bundle `bundle`, and returns their size in bytes. Creates none if either
+   * bundle is missing.
+   */
   async makeDeltas(bundle: string, base: string, signal: AbortSignal): Promise<number> {
     const [target, source] = [await this.#stored.get(bundle)?.held(), await this.#stored.get(base)?.held()]
     if (target === undefined || source === undefined) return 0
@@ -205,7 +214,7 @@ export class BundleStore {
     const partial = join(this.#partials, bundle)
     await onDisk(partial, async () => {
       await rm(partial, { recursive: true, force: true })
-      // The whole folder may be gone.
+      // The bundle's folder may no longer exist.
       await rename(this.#finalFolderOf(bundle), partial).catch(unlessMissing)
       await syncPath(this.#init.directory).catch(unlessMissing)
     })
@@ -256,7 +265,7 @@ export class BundleStore {
     })
   }
 
-  /** Finds the files of a program that stored bundles already contain, under any name, and then those of the similar folder. */
+  /** Finds local copies of a program's files: first in the stored bundles, under any name, and then in the folder that `similarFolderOf` returns. */
   async #findCopies({ format, files }: Manifest, bundle: string): Promise<LocalCopies> {
     const copies = new Map<string, LocalCopy>()
     if (format === 1) return copies
@@ -272,7 +281,10 @@ export class BundleStore {
   }
 }
 
-/** A disk error must get the code BundleUnavailable. Otherwise the rehearsal or the switch would blame the version. */
+/**
+ * Returns an error handler that rethrows a disk error as BundleUnavailable. With another code, the rehearsal or the switch would count the
+ * error as a failure of the version.
+ */
 function unreadable(bundle: string): (thrown: unknown) => never {
   return thrown => {
     if (thrown instanceof InstarError && thrown.code === 'BundleInvalid') throw thrown

@@ -7,7 +7,7 @@ import { bundleLimits } from '../overlay/limits.js'
 import { bytesOf, readRange, type ChunkRef } from './bundle-folder.js'
 import { decodePiece, hasDictionaries, packPiece, runsMax, type ChunkSource } from './piece.js'
 
-/** A stored delta: the chunks that it yields, the bundle that it needs, and its size. */
+/** The metadata of a stored delta: the chunks that it produces, the base bundle that it needs, and its size in bytes. */
 export interface Delta {
   readonly chunks: readonly number[]
   readonly base: string
@@ -55,43 +55,49 @@ function toDelta(bytes: Uint8Array = new Uint8Array()): Delta | undefined {
   return piece?.base && { chunks: piece.chunks, base: piece.base.bundle, bytes: bytes.byteLength }
 }
 
-/** A complete or unfinished bundle, as the source of pieces. */
+/** A complete or partly downloaded bundle from which this peer can serve chunks to other peers. */
 export interface HeldBundle extends ChunkSource {
   readonly deltas: Deltas
   /** Whether the chunk with this number is on disk. */
   holds(chunk: number): boolean
 }
 
-/** A chunk of a changed file, and the place in the base that probably resembles it. */
+/** A chunk of a changed file, and the position in the base bundle where similar content is likely. */
 interface Change {
   readonly ref: NumberedChunk
-  /** The chunks of the old file, and the index of the one at the same relative position. */
+  /** `old` lists the chunks of the old file. `middle` is the index of the chunk at the same relative position as `ref`. */
   readonly old: readonly NumberedChunk[]
   readonly middle: number
 }
 
 type NumberedChunk = ChunkRef & { readonly number: number }
 
-/** The bytes that a delta yields. A receiver needs memory for them, and twice the memory for the dictionary. */
+/** The maximum uncompressed size of one delta. A receiver needs this much memory for the output, and twice as much for the dictionary. */
 const deltaBytesMax = 2 * 1024 * 1024
-/** A delta finds content that has moved by up to this many chunks within its file. It looks far only if it finds little nearby. */
+/**
+ * How many chunks before and after the same position in the old file a delta searches for matching content. `far` is tried only if `near`
+ * compresses poorly.
+ */
 const reach = { near: 4, far: 16 }
-/** A delta has found little if it has more than this share of the bytes of an ordinary piece. */
+/** A delta compresses poorly if it is larger than this fraction of the same chunks compressed without a base. The wider search is then tried. */
 const goodShare = 0.5
-/** A delta is dropped if it has more than this share of the bytes of an ordinary piece. */
+/** A delta is dropped if it is larger than this fraction of the same chunks compressed without a base. */
 const worthwhileShare = 0.75
-/** A delta with less than this share of its plain bytes is kept without that comparison. */
+/** A delta that is smaller than this fraction of its uncompressed size is always kept, without a comparison to ordinary compression. */
 const smallShare = 0.1
-/** Changes up to this size get thorough compression. For larger ones, it would delay the release more than it shortens the download. */
+/**
+ * Changes up to this size use the high compression level. For larger changes, that level would delay the release more than it shortens the
+ * download.
+ */
 const thoroughBytesMax = 2 * 1024 * 1024
 
-/** Makes and stores the deltas that lead from `base` to `target`. A second call continues an interrupted one. */
+/** Creates and stores the deltas from the bundle `base` to the bundle `target`. A second call continues an interrupted one. */
 export async function makeDeltas(target: HeldBundle, base: ChunkSource, signal: AbortSignal): Promise<void> {
   if (!(await hasDictionaries())) return
   const covered = new Set((await target.deltas.list()).flatMap(each => each.chunks))
   const changes = changesOf(target, base).filter(({ ref }) => !covered.has(ref.number))
   const isQuick = bytesOf(changes.map(({ ref }) => ref)) > thoroughBytesMax
-  // Two halves use two of Node's four threads, so the service and the journal keep the others.
+  // Split large changes into only two parallel jobs. They use two of Node's four threads, and leave the others to the service and the journal.
   const parts = isQuick ? [changes.splice(0, changes.length >> 1), changes] : [changes]
   await Promise.all(parts.map(part => packChanges(part, { target, base, isQuick, signal })))
 }
@@ -110,7 +116,7 @@ async function packChanges(changes: readonly Change[], job: Job): Promise<void> 
     const group = firstGroupOf(changes.slice(done, done + runsMax), bytesMax)
     const delta = await maybePackDelta(group, job)
     if (delta !== undefined) {
-      // The next group probably shrinks like this one. If this delta is too large, its chunks are packed again in a smaller group.
+      // Size the next group by this delta's compression ratio. If this delta is too large, its chunks are packed again in a smaller group.
       const plainBytes = bytesOf(group.map(({ ref }) => ref))
       bytesMax = Math.min(deltaBytesMax, (0.75 * plainBytes * pieceBytesMax) / delta.byteLength)
       if (delta.byteLength > pieceBytesMax) continue
@@ -120,7 +126,7 @@ async function packChanges(changes: readonly Change[], job: Job): Promise<void> 
   }
 }
 
-/** Returns undefined if a delta is not worthwhile. */
+/** Packs a group of changed chunks as a delta. Returns undefined if the delta saves too little over ordinary compression. */
 async function maybePackDelta(
   group: readonly Change[],
   { target, base, isQuick }: Job
@@ -137,7 +143,10 @@ async function maybePackDelta(
   return delta.byteLength < worthwhileShare * ordinaryBytes ? delta : undefined
 }
 
-/** Pairs each changed file with an old file: the one at the same path, or else one that the new bundle no longer has. */
+/**
+ * Lists the chunks of all changed files, each paired with an old file. That is the file at the same path, or else a similar file that the
+ * new bundle no longer has.
+ */
 function changesOf(target: ChunkSource, base: ChunkSource): Change[] {
   const [files, oldFiles] = [filesOf(target), filesOf(base)]
   const contentOf = (refs: readonly ChunkRef[]): string => refs.map(ref => ref.sha256).join()
@@ -162,7 +171,7 @@ function changesOf(target: ChunkSource, base: ChunkSource): Change[] {
   })
 }
 
-/** Removes version numbers and hashes, as in `lib-1.2/main.3fa9.js`. */
+/** Removes version numbers and hashes from a path such as `lib-1.2/main.3fa9.js`, so that renamed files can be matched. */
 function withoutNumbers(path: string): string {
   return path.replace(/[\da-f]+/g, word => (/\d/.test(word) ? '' : word))
 }
@@ -176,7 +185,7 @@ function filesOf({ chunks }: ChunkSource): ReadonlyMap<string, readonly Numbered
   return files
 }
 
-/** Returns the changes for one delta: as many of the first ones as the limits allow, and at least one. */
+/** Returns the changed chunks for the next delta: the longest prefix of `changes` that the size limits allow, and at least one chunk. */
 function firstGroupOf(changes: readonly Change[], bytesMax: number): readonly Change[] {
   const dictionary = new Set<NumberedChunk>()
   let [count, bytes, dictionaryBytes] = [0, 0, 0]
@@ -191,7 +200,7 @@ function firstGroupOf(changes: readonly Change[], bytesMax: number): readonly Ch
   return changes.slice(0, count)
 }
 
-/** Returns the numbers of the chunks of the base that form the dictionary of a delta. */
+/** Returns the numbers of the base bundle's chunks that form the compression dictionary of a delta. */
 function similarChunks(group: readonly Change[], reachChunks: number): number[] {
   return [...new Set(group.flatMap(change => around(change, reachChunks)).map(each => each.number))].sort(
     (a, b) => a - b

@@ -1,6 +1,7 @@
-// A download asks several peers at once. It tells each peer which chunks it wants, gets an offer, claims the offered chunks, and fetches
-// them as one piece. A peer that has nothing more to give leaves its place to another one. Each piece is verified and written when it
-// arrives, so this peer can pass it on at once, and a killed download loses only the pieces in transit.
+// A download fetches from several peers (providers) in parallel. It sends each provider the list of missing chunks, gets an offer, claims
+// the offered chunks, and fetches them as one compressed piece. A provider that has no more missing chunks is replaced by another one. Each
+// piece is verified and written when it arrives. So this peer can serve it to others immediately, and a killed download loses only the
+// pieces in transit.
 
 import { setTimeout as wait } from 'node:timers/promises'
 import { defined } from '@instar/core'
@@ -24,16 +25,16 @@ export interface FetchOptions {
 /** The limits of each download, unless a test lowers them. */
 export const defaultFetchLimits = {
   providersMax: 6,
-  /** If a peer sends almost nothing for this long, it loses its place. */
+  /** If a provider sends almost nothing for this long, the download replaces it with another peer. */
   stallMs: 20_000,
-  /** If a peer sends nothing for this long, an idle peer is also asked for its chunks. */
+  /** If a provider sends nothing for this long, the download also requests its claimed chunks from an idle provider. */
   slowMs: 2_000,
   backoffMs: [200, 5_000] as readonly [first: number, last: number]
 }
 
 export type FetchLimits = Readonly<typeof defaultFetchLimits>
 
-/** The progress of a download. `isStalled` says that no data has arrived for so long that an operator should look. */
+/** The progress of a download. `isStalled` means that no data has arrived for so long that an operator should investigate. */
 export type FetchProgress = Omit<Copy, 'complete'> & { readonly isStalled: boolean }
 
 export interface DownloadInit {
@@ -42,7 +43,7 @@ export interface DownloadInit {
   readonly limits: FetchLimits
   readonly record: ProviderRecord
   readonly rate: RateLimit | undefined
-  /** All downloads unpack their pieces in turn, which bounds their memory. */
+  /** Runs tasks sequentially. All downloads unpack their pieces through it, which bounds their memory use. */
   readonly inTurn: <T>(task: () => Promise<T>) => Promise<T>
   readonly connect: (peer: string, onBytes: (bytes: number) => void) => Provider
   readonly isAdmitted: (peer: string) => boolean
@@ -50,7 +51,7 @@ export interface DownloadInit {
   readonly onProgress: () => void
 }
 
-/** Chunks that one peer is about to send. */
+/** The chunks that the download has assigned to one provider, so that it does not also request them from others. */
 interface Claim {
   readonly provider: Provider
   readonly chunks: readonly number[]
@@ -70,13 +71,16 @@ export class Download {
   readonly #ended = new AbortController()
   readonly #working = new Map<Provider, Promise<void>>()
   readonly #claims = new Set<Claim>()
-  /** Ordinary pieces wait for these providers until the given time, because a delta from them would be far smaller. */
+  /**
+   * The providers that may still send a delta, each with a deadline. Ordinary pieces are not fetched until then, because a delta would be
+   * far smaller.
+   */
   readonly #awaited = new Map<Provider, number>()
   readonly #liars = new Set<string>()
   #partial: PartialBundle | undefined
-  /** The peers whose deltas were of no use. */
+  /** The providers whose deltas this peer could not apply. */
   readonly #withoutDeltas = new Set<string>()
-  /** The chunks that were missing at the last look. */
+  /** The chunks that were missing at the last check. */
   #missing: readonly number[] | undefined
   #receivedBytes = 0
   #samples: { atMs: number; received: number; missing: number }[] = []
@@ -100,13 +104,13 @@ export class Download {
       const known = [...new Set([...this.callers].flatMap(each => each.providers()))]
       const beganMs = performance.now()
       this.#fillPlaces(known)
-      // The loop's condition handles the abort.
+      // Ignore the rejection after an abort, because the loop's condition checks the signal.
       await wait(backoffMs, undefined, { signal }).catch(() => undefined)
       const isAdvancing = this.#ended.signal.aborted || this.#claims.size > 0 || this.#advancedMs > beganMs
       this.#reason = isAdvancing ? undefined : this.#whyIdle(known.length)
       this.#sample()
       onProgress()
-      // If all neighbours run on another platform, none of them will ever have this bundle.
+      // Search for more providers. If all neighbours run on another platform, none of them will ever have this bundle.
       if (backoffMs === lastMs) for (const each of this.callers) each.search?.()
       backoffMs = Math.min(2 * backoffMs, isAdvancing ? lastMs / 5 : lastMs)
     }
@@ -170,7 +174,10 @@ export class Download {
     }
   }
 
-  /** Fetches from one peer until it has nothing more. Rejects after a local error, which another peer would not cure. */
+  /**
+   * Downloads from one provider until it has no more missing chunks. Rejects after a local error, such as a full disk, which another
+   * provider would not fix.
+   */
   async #use(provider: Provider): Promise<void> {
     if (!(await provider.reached())) return
     this.#reachedMs = performance.now()
@@ -182,7 +189,8 @@ export class Download {
       lanes.add(lane)
       void lane.then(() => lanes.delete(lane))
     }
-    // A fast peer packs the next pieces while one travels. At a busy peer, queued pieces would wait although others could send them.
+    // Run parallel requests (lanes) only to a fast provider, which then packs the next pieces while one is in transit. At a busy provider,
+    // requests would queue although other providers could serve them.
     const goesOn = (): boolean => {
       const lanesMax = provider.pieceMs < this.#init.limits.slowMs / 2 ? piecesAtOnceMax : 1
       if (lanes.size < lanesMax) addLane()
@@ -194,7 +202,7 @@ export class Download {
 
   async #fetchManifest(provider: Provider): Promise<PartialBundle | undefined> {
     const { bundle, limits } = this.#init
-    // A manifest can be larger than a delta, so one peer at a time sends it.
+    // Request the manifest from only one provider at a time, because it can be larger than a whole delta.
     const isTaken = (): boolean => [...this.#claims].some(claim => !isSlow(claim, limits.slowMs / 4))
     while (this.#partial === undefined && provider.isOpen && isTaken()) await wait(idleMs / 10)
     if (this.#partial !== undefined) return this.#partial
@@ -246,17 +254,20 @@ export class Download {
         return
       if (offer.base === undefined) await this.#awaitDeltas(provider)
       else if (!store.has(offer.base) || !(await hasDictionaries())) this.#withoutDeltas.add(provider.peer)
-      // A stranger could hold up all other peers with deltas that it sends very slowly.
+      // Wait only for an admitted peer's deltas. A stranger could block all other providers by sending its deltas very slowly.
       else if (isAdmitted(provider.peer)) this.#awaited.set(provider, Infinity)
       if (offer.base === undefined || this.#takesDeltas(provider)) await this.#accept(offer, provider, partial)
       if (goesOn()) continue
-      // This lane asks for no further delta. The provider's other lanes may be waiting for one, and could never end the wait.
+      // This lane ends, so stop waiting for a delta from this provider. Otherwise the provider's other lanes could wait for that delta for ever.
       this.#awaited.delete(provider)
       return
     }
   }
 
-  /** After a member's delta has failed, the base is probably missing or damaged. A stranger's delta proves nothing about the others. */
+  /**
+   * Whether this peer still accepts deltas from a provider. After a member's delta has failed, it accepts none, because the local base
+   * bundle is probably missing or damaged. A stranger's failed delta excludes only that stranger.
+   */
   #takesDeltas({ peer }: Provider): boolean {
     return ![...this.#withoutDeltas].some(each => each === peer || this.#init.isAdmitted(each))
   }
@@ -276,7 +287,7 @@ export class Download {
     }
     const unclaimed = without([...this.#claims])
     if (unclaimed.length > 0) return unclaimed
-    // Strangers could take turns to claim all chunks, so a member never waits for a stranger.
+    // A member may request chunks that a stranger has claimed. Otherwise several strangers could alternate to keep all chunks claimed.
     const { isAdmitted, limits } = this.#init
     const isRespected = (claim: Claim): boolean =>
       !isSlow(claim, limits.slowMs) && (isAdmitted(claim.provider.peer) || !isAdmitted(provider.peer))
@@ -306,7 +317,7 @@ export class Download {
         record.gave(provider.peer)
         this.#advance()
       } else if (isDelta && provider.isOpen) {
-        // The sender may be honest, because the damage can also be in this peer's base.
+        // Do not ban the provider for a failed delta, because this peer's base bundle may be the damaged part.
         this.#withoutDeltas.add(provider.peer)
       } else if (bytes === undefined) provider.close()
       else if (!isDelta) this.#dropLiar(provider, 'its piece does not match the manifest')
@@ -322,7 +333,7 @@ export class Download {
     const base = piece.base && (await this.#init.store.held(piece.base.bundle).catch(() => undefined))
     const chunks = await unpackPiece(piece, partial, base)
     if (chunks === undefined) return false
-    // The delta comes first, so that this peer never offers its chunks in the larger form.
+    // Store the delta before its chunks, so that this peer never offers those chunks as a larger, ordinary piece.
     if (base !== undefined && bytes.byteLength < bytesOf([...chunks.keys()])) await partial.deltas.add(bytes)
     for (const [ref, plain] of chunks) await partial.writeVerified(ref, plain)
     const [plain] = chunks.values()
@@ -339,7 +350,10 @@ export class Download {
   }
 }
 
-/** A peer that keeps sending gets much more time, because a second request would only share this peer's slow line. */
+/**
+ * Whether a claim is overdue, so that another provider may be asked for its chunks. A provider that keeps sending gets much more time,
+ * because a second request would only compete for this peer's slow link.
+ */
 function isSlow({ provider, askedMs }: Claim, slowMs: number): boolean {
   const nowMs = performance.now()
   return nowMs - Math.max(askedMs, provider.heardMs) > slowMs || nowMs - askedMs > 30 * slowMs

@@ -1,8 +1,10 @@
-// Builds the root of a container image beside the files of its bundle. The root's files are hard links to them, so the root takes almost no
-// space, and the verification of the bundle covers their contents. Two images share a file if it has the same mode and time in both.
+// Builds the root file system of a container image next to the files of its bundle. The root's files are hard links to the bundle's files.
+// So the root takes almost no space, and verifying the bundle also verifies the root's contents. Two images share a file if it has the same
+// mode and mtime in both.
 //
-// The same walk builds, verifies and repairs the root, so a kill or a power cut needs no further care. The walk visits each folder before
-// its entries, and replaces anything else that has the folder's name. So it never writes or deletes through a link.
+// One idempotent tree walk builds, verifies and repairs the root, so a kill or a power cut needs no separate recovery. The walk visits each
+// folder before its entries, and replaces any other entry that has the folder's name. So it never writes or deletes through a symbolic
+// link.
 
 import {
   chmodSync,
@@ -36,15 +38,15 @@ import { free } from './piece.js'
 
 type FileEntry = Extract<ImageEntry, { kind: 'file' }>
 
-/** Returns the path of the root in the folder of an image's bundle. */
+/** Returns the path of an image's root file system inside the folder of its bundle. */
 export function imageRootOf(folder: string): string {
   return join(folder, 'root')
 }
 
 /**
- * Makes the root equal to the tree of a bundle that has just been verified. Leaves correct entries alone.
- *
- * @param verified gets the new times of the files
+ * Builds or repairs an image's root file system, so that it matches the file tree of a bundle that has just been verified. Correct entries
+ * stay untouched.
+ * @param verified is updated with the new timestamps of the files
  * @throws InstarError BundleInvalid if the tree is not valid
  */
 export async function buildImageRoot(folder: string, manifest: Manifest, verified: VerifiedFiles): Promise<void> {
@@ -69,7 +71,7 @@ export async function buildImageRoot(folder: string, manifest: Manifest, verifie
   free(bytes)
 }
 
-/** Gives the files of the bundle the modes and times of their entries. */
+/** Sets the mode and mtime of each file of the bundle to the values in the image's file tree. */
 async function fitFiles(
   folder: string,
   { files }: Manifest,
@@ -85,10 +87,10 @@ async function fitFiles(
     if (fits(found, entry)) continue
     if (found.nlink > 1) shared.set(entry.path, entry)
     else setModeAndTime(path, entry, found)
-    // Without this, the next start would read all files again.
+    // Record the changed timestamps. Otherwise the next start would read and verify all files again.
     if (found.nlink === 1 && verified.has(entry.path, found)) verified.add(entry.path, lstatSync(path))
   }
-  // Another release may be running with the old mode or time.
+  // Copy hard-linked files before changing them, because another release may be running with the old mode or mtime.
   await unshareFiles(
     folder,
     files.filter(each => shared.has(each.path))
@@ -105,7 +107,7 @@ function fits({ mode, mtimeMs }: Stats, entry: FileEntry): boolean {
 }
 
 function setModeAndTime(path: string, entry: FileEntry, found: Stats): void {
-  // Both calls below would follow a link.
+  // `chmodSync` and `utimesSync` would follow a symbolic link.
   invariant(found.isFile(), `${path} is an ordinary file`)
   chmodSync(path, entry.mode)
   if (entry.mtime !== undefined) utimesSync(path, entry.mtime, entry.mtime)

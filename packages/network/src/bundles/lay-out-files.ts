@@ -52,8 +52,8 @@ export interface LocalCopy {
 export type LocalCopies = ReadonlyMap<string, LocalCopy>
 
 /**
- * Finds the files in a folder that have the path and the size of a wanted file. Their content is only a guess, which {@link layOutFiles}
- * verifies in its own copy. They are never shared, because the folder's owner may overwrite them.
+ * Finds the files in a folder that have the same path and size as a wanted file. Their content may still differ, so {@link layOutFiles}
+ * copies and then verifies them. They are never hard-linked, because the folder's owner may overwrite them.
  */
 export async function findSimilarFiles(folder: string, wanted: readonly ManifestFile[]): Promise<LocalCopies> {
   const copies = new Map<string, LocalCopy>()
@@ -65,12 +65,15 @@ export async function findSimilarFiles(folder: string, wanted: readonly Manifest
   return copies
 }
 
-/** The files of a download. A file in `verified` is read again at the end only if it has changed. */
+/** The state of a download's files on disk. When the download ends, a file in `verified` is read again only if it has changed. */
 export interface Layout {
-  /** Has a 1 at the number of each chunk that is on disk. */
+  /** One byte for each chunk, which is 1 if the chunk is on disk. */
   readonly held: Uint8Array
   readonly verified: VerifiedFiles
-  /** Some file systems take two such paths for one file, whose change time may be too coarse to show the second write. */
+  /**
+   * Paths that differ from another path only in case or Unicode normalisation. Some file systems treat both as one file, whose ctime may be
+   * too coarse to show the second write.
+   */
   readonly ambiguous: ReadonlySet<string>
 }
 
@@ -81,7 +84,7 @@ const spareBytes = 16 * 1024 ** 2
 export async function assertRoom(folder: string, manifest: Manifest): Promise<void> {
   if (manifest.format === 1 || existsSync(join(folder, 'manifest.json'))) return
   const { bavail, bsize } = await statfs(dirname(folder))
-  // The root of an image has a copy of each packed file.
+  // Count the packed files twice, because an image's root file system holds a copy of each.
   const files = manifest.files.filter(({ path }) => dirname(path) === dirname(imageTreePath))
   const neededBytes =
     bundleBytes(manifest) + bundleBytes({ ...manifest, files }) + manifest.files.length * bsize + spareBytes
@@ -123,7 +126,7 @@ export async function layOutFiles(folder: string, manifest: Manifest, copies: Lo
     const found =
       isKept || shared !== undefined || (await maybeCreate(copy, path, file)) ? await statOf(path) : undefined
     if (found === undefined) continue
-    // A new copy can be too long as well, if its source was replaced at that moment.
+    // Truncate a file that is too long. Even a new copy can be too long, if its source was replaced during the copying.
     if (found.size > file.bytes) await truncate(path, file.bytes)
     try {
       for (const ref of chunksOf(file)) {
@@ -134,7 +137,8 @@ export async function layOutFiles(folder: string, manifest: Manifest, copies: Lo
       }
     } catch (thrown) {
       if (errorCodeOf(thrown) !== 'EIO') throw thrown
-      // A bad sector in a shared file would otherwise stop each later release. The download creates a new file.
+      // Delete the unreadable file, so that the download creates a new one. Otherwise a bad sector in a hard-linked file would block every
+      // later release.
       await rm(path)
       ofFile.fill(0)
     }
@@ -147,7 +151,7 @@ export async function layOutFiles(folder: string, manifest: Manifest, copies: Lo
   return layout
 }
 
-/** Gives a bundle its own copy of each of these files that it shares. Only such a file may be changed. */
+/** Replaces each of these files that is hard-linked with a private copy. Call it before changing a file, or the change would affect other bundles. */
 export async function unshareFiles(folder: string, files: readonly ManifestFile[]): Promise<void> {
   const temporary = join(folder, 'unshared')
   await rm(temporary, { recursive: true, force: true })
@@ -182,17 +186,20 @@ function ambiguousPaths(files: readonly ManifestFile[]): ReadonlySet<string> {
   return ambiguous
 }
 
-/** Returns whether an interrupted download has left the file. Removes anything else that has its path. */
+/** Returns whether an interrupted download has left a regular file at the path. Removes any other kind of entry there. */
 async function keepFile(path: string, file: ManifestFile, isImage: boolean): Promise<boolean> {
   const found = await statOf(path)
   if (found === undefined) return false
   if (!found.isFile()) await rm(path, { recursive: true })
-  // A running image may need the mode of a shared file.
+  // Do not change the mode of an image's hard-linked file, because a running image may depend on that mode.
   else if (!isImage || found.nlink === 1) chmodSync(path, modeOf(file))
   return found.isFile()
 }
 
-/** Links a file if that is allowed, and returns its facts from before the link. An image sets its modes later, when it builds its root. */
+/**
+ * Hard-links a local copy if that is allowed, and returns the file's stats from before the link. For an image, the mode need not match,
+ * because the modes are set when its root is built.
+ */
 async function maybeShare(
   copy: LocalCopy,
   to: string,
@@ -211,7 +218,7 @@ async function maybeShare(
   }
 }
 
-/** Creates an empty file or a copy, and returns whether the file exists now. Otherwise its first chunk will create it. */
+/** Creates an empty file or copies a local file, and returns whether the file exists now. If not, writing its first downloaded chunk creates it. */
 async function maybeCreate(copy: LocalCopy | undefined, to: string, file: ManifestFile): Promise<boolean> {
   if (file.bytes === 0) {
     await maybeYield()

@@ -6,17 +6,17 @@ import { packPiece, runsMax } from './piece.js'
 
 /** The intended size of a piece. Larger pieces compress better, and smaller ones can be passed on sooner. */
 const pieceBytes = bundleLimits.pieceBytesMax / 2
-/** Even larger pieces would save few bytes, and the receiver needs memory for them. */
+/** The limit on a piece's uncompressed size. Larger pieces would save few bytes, and would need more memory at the receiver. */
 const unpackedBytes = bundleLimits.unpackedBytesMax / 4
 
 /**
- * Chooses and packs the pieces that this peer sends of one bundle. It offers first the chunks that it has offered least often. So its
- * neighbours get different pieces, and fetch the others from each other.
+ * Selects and packs the chunks of one bundle that this peer sends to others. It prefers the chunks that it has offered least often. So its
+ * neighbours get different chunks, and can fetch the rest from each other.
  */
 export class Offers {
   readonly #held: HeldBundle
   readonly #counts: Uint32Array
-  /** By how much the last piece shrank. */
+  /** The compression ratio of the last piece. */
   #ratio = 1
 
   constructor(held: HeldBundle) {
@@ -54,7 +54,7 @@ export class Offers {
 
   #ordinary(wanted: readonly number[]): Offer | undefined {
     const ranked = wanted.filter(chunk => this.#held.holds(chunk)).sort((a, b) => this.#countOf(a) - this.#countOf(b))
-    // Content that hardly shrinks gains nothing from a large piece.
+    // Offer only one chunk's worth of content that compresses poorly, because a larger piece would save nothing.
     const bytesMax = this.#ratio < 1.5 ? chunkBytes : Math.min(pieceBytes * this.#ratio, unpackedBytes)
     let bytes = 0
     const end = ranked.findIndex((chunk, at) => at === runsMax || (bytes += this.bytesOf([chunk])) > bytesMax)

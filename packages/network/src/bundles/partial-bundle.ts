@@ -29,7 +29,10 @@ export interface PartialBundleInit {
   readonly onFinished: (bundle: string, verified?: VerifiedFiles) => void
 }
 
-/** A download syncs its files while others still arrive, so that little remains at its end. A sync also slows other users of the disk. */
+/**
+ * Limits the fsyncs that run while a download is still in progress. They leave little to flush at the end, but each one slows other users
+ * of the disk.
+ */
 const earlySyncs = { countMax: 8, bytesMin: 6 * 1024 * 1024 }
 
 /** An unfinished download of a bundle. It can continue after the process was killed, because the next start verifies the files on disk. */
@@ -45,7 +48,7 @@ export class PartialBundle implements HeldBundle {
   readonly #layout: Layout
   #missingBytes: number
   #unsyncedBytes = 0
-  /** Stays set after a failure. The end of the download reports that error, because a later sync might not see it again. */
+  /** The running early fsync. It stays set after a failure, so that `finish` reports that error, which a later fsync might not report again. */
   #earlySync: Promise<void> | undefined
   #finishing: Promise<void> | undefined
 
@@ -127,7 +130,7 @@ export class PartialBundle implements HeldBundle {
     } catch (thrown) {
       throw toDiskError(this.folder, thrown)
     }
-    // An upload and a download may have written the same chunk.
+    // An upload and a download may have written the same chunk concurrently, so count it only once.
     if (!this.holds(number)) this.#missingBytes -= ref.bytes
     held[number] = 1
     this.#unsyncedBytes += ref.bytes
@@ -163,7 +166,7 @@ export class PartialBundle implements HeldBundle {
     const { manifest, partials, directory, onFinished } = this.#init
     const { bundle, folder } = this
     const { verified } = this.#layout
-    // The disk works while the processor verifies. A flaw counts before a failed sync, which a missing file would also cause.
+    // Run the fsync and the verification in parallel. Report a verification error first, because a missing file would also make the fsync fail.
     const synced = Promise.all([syncTree(folder), this.#earlySync])
     this.#earlySync = undefined
     const [flaw] = await Promise.all([

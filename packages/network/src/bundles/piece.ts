@@ -18,7 +18,7 @@ const windowLog = 25
 
 export const bundleIdSchema = z.string().regex(/^[0-9a-f]{64}$/)
 
-/** Reads the result of {@link toRuns} as ascending chunk numbers. */
+/** Parses the run-length encoding of {@link toRuns} into ascending chunk numbers. */
 export const chunkNumbersSchema = z
   .array(z.tuple([z.int().min(0), z.int().min(1)]))
   .min(1)
@@ -34,7 +34,10 @@ export const chunkNumbersSchema = z
     return numbers
   })
 
-/** Writes ascending chunk numbers as pairs: how many chunks to skip, and how many to take. Leaves out the runs after {@link runsMax}. */
+/**
+ * Run-length encodes ascending chunk numbers as pairs: how many chunks to skip, and how many to take. Only the first {@link runsMax} runs
+ * are returned.
+ */
 export function toRuns(numbers: readonly number[]): [skipped: number, taken: number][] {
   const runs: [number, number][] = []
   let next = 0
@@ -52,7 +55,7 @@ const headerSchema = z.object({
   base: z.object({ bundle: bundleIdSchema, chunks: chunkNumbersSchema }).optional()
 })
 
-/** A piece that is still packed. Only a delta has a `base`. */
+/** A received batch of chunks that is still compressed. Only a delta has a `base`. */
 export type Piece = z.output<typeof headerSchema> & { readonly frame: Uint8Array }
 
 /** The chunks of a bundle on this peer's disk. A chunk's number is its index in `chunks`. */
@@ -76,10 +79,10 @@ export function decodePiece(bytes: Uint8Array): Piece | undefined {
   return header && { ...header, frame: bytes.subarray(end + 1) }
 }
 
-/** How to compress a piece. The receiver needs to know only the base. */
+/** The options for compressing a piece. Of these, only `base` is sent to the receiver. */
 interface Packing {
   readonly base?: { readonly source: ChunkSource; readonly chunks: readonly number[] }
-  /** Takes a fifth of the time. An ordinary piece grows by about a quarter, and a delta by a tenth or less. */
+  /** Uses a low compression level, which takes a fifth of the time. An ordinary piece grows by about a quarter, and a delta by a tenth or less. */
   readonly isQuick?: boolean
 }
 
@@ -123,8 +126,9 @@ export async function unpackPiece(
 }
 
 /**
- * Frees the whole buffer behind some bytes, and leaves all its views empty. V8 would let 64 MB of such buffers pile up before it collects
- * them. Few bytes stay, because they can share their buffer with others, in Node's pool or in a message of the connection.
+ * Frees the whole buffer behind these bytes, which leaves all its views empty. Otherwise V8 would let 64 MB of such buffers accumulate
+ * before it collects them. A small array is not freed, because it may share its buffer with others, in Node's pool or in a received
+ * message.
  */
 export function free(bytes: Uint8Array | undefined): void {
   if (bytes?.buffer instanceof ArrayBuffer && bytes.byteLength > chunkBytes / 2) bytes.buffer.transfer(0)
@@ -136,7 +140,8 @@ export function compress(plain: Uint8Array, dictionary?: Uint8Array, isQuick = f
   const params = {
     [ZSTD_c_compressionLevel]: isQuick ? 1 : 9,
     [ZSTD_c_windowLog]: windowLog,
-    // zstd indexes only 8 bytes of a dictionary for each entry of its hash table, and the level's own table is small.
+    // Enlarge the hash table for a dictionary. zstd indexes only 8 dictionary bytes per table entry, and the compression level's default
+    // table is small.
     ...(dictionary && { [ZSTD_c_hashLog]: isQuick && dictionary.byteLength <= 4 * 1024 * 1024 ? 19 : 21 })
   }
   const chunkSize = outputBytesFor(Math.min(plain.byteLength, bundleLimits.pieceBytesMax))
@@ -155,7 +160,7 @@ export function decompress(
   return promisify(zlib.zstdDecompress)(frame, options).catch(() => undefined)
 }
 
-/** Returns the size of a buffer that does not fill up. After each full buffer, zstd would wait for the main thread. */
+/** Returns an output buffer size that zstd will not fill completely. After each full buffer, zstd would wait for the main thread. */
 function outputBytesFor(bytes: number): number {
   return bytes + 1024
 }
@@ -190,8 +195,9 @@ async function joinChunks(source: ChunkSource, numbers: readonly number[], bytes
 }
 
 async function dictionaryOf(base: ChunkSource, numbers: readonly number[]): Promise<Uint8Array | undefined> {
-  // An unreadable base only costs the full download.
+  // Ignore an unreadable base bundle. The peer then downloads the chunks without a delta.
   const joined = await joinChunks(base, numbers, bundleLimits.dictionaryBytesMax).catch(() => undefined)
-  // zstd would interpret a file that begins like one of its trained dictionaries.
+  // Zero the first byte. Otherwise zstd would parse a file that starts with the magic number of its trained dictionaries, instead of using
+  // it as raw content.
   return joined?.fill(0, 0, 1)
 }

@@ -22,9 +22,10 @@ export class ProviderRecord {
   }
 
   /**
-   * Selects peers for the free places of a download, preferring peers with the fewest failed attempts. Ties are broken at random.
+   * Selects up to `countMax` providers for a download, preferring peers with the fewest failed attempts. Ties are broken at random.
    *
-   * Half of the places go to admitted peers. A new identity has no failed attempt, so strangers could otherwise take all places.
+   * Half of the selection is reserved for admitted peers. A new identity has no failed attempts, so strangers could otherwise fill the
+   * whole selection.
    */
   choose(known: readonly string[], countMax: number, isAdmitted?: (peer: string) => boolean): readonly string[] {
     const nowMs = this.#now()

@@ -25,7 +25,7 @@ export interface ProviderInit {
   readonly onBytes: ((bytes: number) => void) | undefined
 }
 
-/** The time limit for an answer whose bytes keep arriving. */
+/** The overall timeout for one response, which applies even while its bytes keep arriving. */
 const answerMsMax = 30 * 60_000
 
 /** A peer that may have a bundle, and the stream to it. A request returns undefined if the peer has nothing, or if the stream has closed. */
@@ -34,7 +34,7 @@ export class Provider {
   hasDelivered = false
   /** When the last bytes arrived, by `performance.now`. */
   heardMs = 0
-  /** How long the last piece took. */
+  /** The time between requesting and receiving the last piece. */
   pieceMs = Infinity
   readonly #init: ProviderInit
   readonly #closed = new AbortController()

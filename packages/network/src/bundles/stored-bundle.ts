@@ -37,22 +37,22 @@ export class StoredBundle {
   }
 
   /**
-   * Finds files that this bundle has too, under any name, and adds them to `copies`. Each of its files is shared at most once, so that the
-   * other bundle gets no hard links among its own files.
+   * Adds to `copies` each wanted file that this bundle also has, under any name. Each of this bundle's files is hard-linked at most once,
+   * so that no two files of the other bundle are linked to each other.
    */
   async findCopies(
     wanted: readonly ManifestFile[],
     copies: Map<string, LocalCopy>,
     isAllowed: () => boolean
   ): Promise<void> {
-    // A manifest that is not loaded yet does not stay in memory. An unreadable bundle only costs the full download.
+    // Do not cache a manifest that is loaded only for this search. Ignore an unreadable bundle: the files are then downloaded instead.
     const listing = await (this.#listing ?? this.#readListing()).catch(() => undefined)
     if (listing === undefined) return
-    // The root of an image may be changing the modes of the files.
+    // Do not hard-link while a task runs on this bundle, because building an image's root changes the modes of the files.
     const mayShare = (): boolean => isAllowed() && this.#inTurn.activeCount === 0
     const taken = new Set<ManifestFile>()
     const take = (file: ManifestFile, own: ManifestFile | undefined): boolean => {
-      // A manifest with other chunks for the same hash would let its download write into the shared file.
+      // Compare the chunk hashes too. If a manifest listed other chunks for the same file hash, its download would write into the hard-linked file.
       if (own?.sha256 !== file.sha256 || own.bytes !== file.bytes || own.chunks.join() !== file.chunks.join())
         return false
       const path = pathInside(this.folder, own.path)
@@ -66,7 +66,7 @@ export class StoredBundle {
     for (const file of others) take(file, byHash.get(file.sha256))
   }
 
-  /** The store validated the bytes of the manifest when it received them. */
+  /** Reads and indexes the manifest without validating it again. The store validated these bytes when it received them. */
   async #readListing(): Promise<Listing | undefined> {
     const bytes = await this.manifestBytes()
     const manifest = bytes && (JSON.parse(bytes.toString()) as Manifest)
@@ -86,11 +86,11 @@ export class StoredBundle {
     return (this.#held = { bundle: this.#id, folder, chunks, deltas: new Deltas(folder), holds })
   }
 
-  /** Ends the sharing of files with other bundles. Only the first call does any work. */
+  /** Replaces the files that are hard-linked with other bundles by private copies. Only the first call does any work. */
   unshare(): Promise<void> {
     return this.#inTurn(async () => {
       const manifest = (await this.#list())?.manifest
-      // The files of an image are shared with its own root, in which no program can write.
+      // Skip an image. Its files are hard-linked with its own root file system, which no program can write to.
       this.#isUnshared ||= existsSync(imageRootOf(this.folder))
       if (manifest !== undefined && !this.#isUnshared) await unshareFiles(this.folder, manifest.files)
       this.#isUnshared = true

@@ -14,13 +14,16 @@ export interface LivenessInit {
 
 const tickMsMin = 50
 
-/** Keeps the roster's record of which peers are silent, from this peer's connections, from roll calls and from syncs (§13). */
+/** Tracks in the roster which peers are live and which are silent (presumed down). It uses this peer's connections, roll calls and syncs (§13). */
 export class Liveness {
   readonly #init: LivenessInit
   readonly #streams: RollCallStreams
   readonly #rollCall: RollCall
   readonly #tickMs: number
-  /** The peers that the last roll call has found absent. Until `untilMs`, a neighbour may still be waiting for the same result. */
+  /**
+   * The peers that the last roll call has found absent. Until `untilMs`, a neighbour that reports them as live may just not have finished
+   * its own roll call.
+   */
   #justAbsent = { peers: new Set<string>(), untilMs: 0 }
   #timer: NodeJS.Timeout | undefined
 
@@ -49,7 +52,7 @@ export class Liveness {
     })
   }
 
-  /** Call it before the overlay starts. */
+  /** Starts tracking liveness. Call it before the overlay starts. */
   async start(): Promise<void> {
     const { overlay, announcements } = this.#init
     await this.#streams.start((from, message) => this.#rollCall.receive(from, message))
@@ -57,21 +60,25 @@ export class Liveness {
     overlay.on('left', peer => this.#lose(peer))
     announcements.onHeard(({ peer }, from) => {
       if (!announcements.isLive(peer)) return
-      // A member's own signed word beats the result of a running roll call.
+      // A member's own signed announcement shows that it is live, so a running roll call must not find it absent.
       this.#rollCall.excuse(peer)
-      // The announcement comes from a file, or its sender has left meanwhile.
+      // Neither the announcing peer nor the forwarder is connected: the announcement was imported from a file, or the forwarder has left.
+      // So treat the peer as lost.
       if (!overlay.neighbours().has(from) && !overlay.neighbours().has(peer)) this.#lose(peer)
     })
     this.#timer = setInterval(() => this.#rollCall.tick(), this.#tickMs).unref()
   }
 
-  /** Call it before the overlay stops, so that this peer does not take its own stop for the loss of its neighbours. */
+  /** Stops tracking liveness. Call it before the overlay stops, or this peer would treat its own disconnects as failures of its neighbours. */
   stop(): void {
     clearInterval(this.#timer)
     this.#timer = undefined
   }
 
-  /** Handles a member's different view of who is silent. A roll call settles the dispute, and until then the disputed peers count as live. */
+  /**
+   * Handles a member that disagrees with this peer about which peers are silent. This triggers a roll call, and until its result the peers
+   * in `liveThere` count as live.
+   */
   dispute(liveThere: readonly string[]): void {
     const { peers, untilMs } = this.#justAbsent
     const revived = liveThere.filter(peer => !peers.has(peer) || performance.now() >= untilMs)

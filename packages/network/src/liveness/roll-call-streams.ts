@@ -13,7 +13,7 @@ const protocol = '/instar/roll-call/1'
 /** Unknown fields and further parts are ignored, because later releases can add some. */
 const headerSchema = z.object({ asks: z.boolean().default(false), ageMs: z.int().min(0).optional() })
 
-/** Encodes a message as a container, whose one part has the short names without separators. */
+/** Encodes a roll call message as a container. Its single part holds the short names of the present members, without separators. */
 export function encodeRollCall({ asks, present, ageMs }: RollCallMessage): Uint8Array {
   return encodeContainer(defined({ asks: asks || undefined, ageMs }), [Buffer.from(present.join(''), 'latin1')])
 }
@@ -52,12 +52,12 @@ export class RollCallStreams {
     this.#log = log
   }
 
-  /** Begins to receive. Call it before the overlay starts. */
+  /** Registers the handler for incoming roll call messages. Call it before the overlay starts. */
   async start(onMessage: (from: string, message: RollCallMessage) => void): Promise<void> {
     const { messageBytesMax, messageCostBytes } = rollCallLimits
     const read = async (stream: Stream, peer: string): Promise<void> => {
       const frames = lpStream(stream, { maxDataLength: messageBytesMax, maxBufferSize: 2 * messageBytesMax })
-      // The loop ends with an error, on which the overlay resets the stream.
+      // The loop ends only by throwing, and the overlay then resets the stream.
       for (;;) {
         const message = decodeRollCall((await frames.read()).subarray())
         if (message.verdict !== 'accept') throw new Error(message.detail)
@@ -70,7 +70,10 @@ export class RollCallStreams {
     await this.#overlay.handle(protocol, read, { maxInboundStreams: 2 })
   }
 
-  /** Sends a message after all earlier ones, if the peer is still a neighbour and may learn about members. It never dials. */
+  /**
+   * Sends a message after all earlier ones to the same peer. Does nothing unless that peer is still a neighbour and is allowed to see the
+   * member list. It never dials.
+   */
   send(peer: string, message: RollCallMessage): void {
     if (!this.#overlay.neighbours().has(peer) || !this.#overlay.privacy.mayKnow(peer)) return
     const signal = AbortSignal.timeout(rollCallLimits.sendMs)
@@ -85,7 +88,7 @@ export class RollCallStreams {
         await open.frames.write(encodeRollCall(message), { signal })
         return open
       } catch (thrown) {
-        // The other neighbours deliver the same names, and a sync corrects a wrong result.
+        // A lost message is harmless: other neighbours deliver the same names, and a later sync corrects a wrong result.
         this.#log.debug({ peer, cause: messageOf(thrown) }, 'could not send a message of a roll call')
         open?.stream.abort(thrown as Error)
         return undefined

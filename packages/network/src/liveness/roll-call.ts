@@ -1,15 +1,17 @@
-// How peers find out which members are up, without any traffic while nothing happens (§13).
+// The failure detector. It finds out which members are up, and sends no traffic while nothing changes (§13).
 //
-// Pings probe the connections. A peer that loses a member suspects that it is down, and perhaps others behind it. The peer then begins a
-// roll call: it asks its neighbours who is present, and they ask theirs. Each peer answers with itself, its neighbours and all names that
-// it receives. A member that is in no answer is silent.
+// Pings detect dead connections. A peer that loses a member suspects that this member is down, and perhaps others that were reachable only
+// through it. The peer then begins a roll call: it requests the list of present members from its neighbours, which forward the request to
+// theirs. Each peer responds with itself, its neighbours and all names that it receives. A member that appears in no response is marked
+// silent.
 //
-// Answers only add names, so a liar cannot make a member look silent. A peer that has had a roll call recently answers from that one, so
-// a liar cannot cause a flood. Such an answer states its age, and a suspicion stays open until a roll call has only later answers.
+// Responses only add names, so a malicious peer cannot make a member look silent. For a cooldown period after a roll call, a peer responds
+// from that roll call's result, so a malicious peer cannot cause a flood. Such a response states its age. A suspicion stays open until a
+// roll call has only responses that are newer than the suspicion.
 
-/** A question, an answer, or both. */
+/** A message of a roll call: a request for the present members, a response that lists them, or both. */
 export interface RollCallMessage {
-  /** The sender has begun a roll call, and wants all names from the start. */
+  /** Whether the message is a request: the sender has begun a roll call, and wants the complete list of names. */
   readonly asks: boolean
   /** The short names of members that are up. */
   readonly present: readonly string[]
@@ -17,7 +19,7 @@ export interface RollCallMessage {
   readonly ageMs?: number | undefined
 }
 
-/** What a roll call needs of its peer. */
+/** The state and callbacks that {@link RollCall} needs from the local peer. */
 export interface RollCallInit {
   readonly self: string
   /** The time between two calls of `tick`. */
@@ -33,43 +35,52 @@ export interface RollCallInit {
   readonly onResult: (present: readonly string[], absent: readonly string[]) => void
 }
 
-/** A suspicion waits `patience` ticks for the peer to reconnect. A roll call then collects answers for `answers` ticks, one per hop. */
+/**
+ * The durations of a roll call, in ticks. After a lost connection, the peer waits `patience` ticks for a reconnect. The roll call then
+ * collects responses for `answers` ticks, and each hop takes one tick.
+ */
 export const rollCallTicks = { patience: 10, answers: 20 }
-/** The bytes of a roll call grow with the network, so the time between two roll calls grows too. */
+/** The cooldown between two roll calls grows with the number of members, because the traffic of a roll call does too. */
 const restTicksPerMember = 0.03
-/** A rare roll call without a suspicion corrects any mistake on which all peers agree. */
+/** The interval of routine roll calls, which run without a lost connection. They correct a wrong liveness status that all peers share. */
 export const routineRollCallMs = 6 * 3_600_000
-/** A short name is the end of a peer id. If two members share one, the dead one looks alive, and never the other way round. */
+/**
+ * Roll calls identify a member by this many trailing characters of its peer id. If two members collide, a dead one can look alive, but a
+ * live one never looks dead.
+ */
 export const shortNameLength = 6
 const shortNameOf = (peer: string): string => peer.slice(-shortNameLength)
 
 interface Round {
-  /** The peers that this roll call judges, and the short names of those that are in no answer yet. */
+  /** `peers` are the peers that this roll call checks. `missing` holds the short names of those that no response has listed yet. */
   readonly peers: readonly string[]
   readonly missing: Set<string>
   readonly present: string[]
-  /** The names that count as present only at this peer. */
+  /** The names that this peer counts as present, but does not forward to others. */
   readonly excused: Set<string>
   readonly asked: Set<string>
-  /** For this long after `sinceMs`, questions are answered from this roll call. */
+  /** The cooldown: for this long after `sinceMs`, new requests are served from this roll call's result. */
   readonly restMs: number
-  /** The time of the oldest evidence. */
+  /** The time at which the oldest of the collected names was observed. */
   sinceMs: number
   ticksLeft: number
   isAnswered: boolean
 }
 
-/** A neighbour that has asked. It has got the first `sentCount` names, and has itself sent those in `skipped`. */
+/**
+ * A neighbour that has requested the present members. It has been sent the first `sentCount` names. `skipped` holds the names that it has
+ * itself sent to this peer.
+ */
 interface Asker {
   sentCount: number
   ticksLeft: number
   readonly skipped: Set<string>
 }
 
-/** One peer's part in roll calls. It has no socket and no timer. */
+/** The roll call state machine of one peer. It does no I/O and has no timer. */
 export class RollCall {
   readonly #init: RollCallInit
-  /** When each open suspicion arose, by the peer that has caused it. */
+  /** The first and the latest time of each open suspicion, by the suspected peer. */
   readonly #suspicions = new Map<string, { readonly firstMs: number; readonly lastMs: number }>()
   readonly #askers = new Map<string, Asker>()
   readonly #askingStrangers = new Set<string>()
@@ -81,18 +92,21 @@ export class RollCall {
     this.#notBeforeMs = init.monoMs()
   }
 
-  /** Demands a roll call, because a neighbour is lost. Without an argument, the reason is a doubt about this peer's own view. */
+  /**
+   * Schedules a roll call, because the connection to `peer` was lost. Without an argument, the reason is that this peer's own view of the
+   * members may be wrong.
+   */
   suspect(peer = this.#init.self): void {
     const lastMs = this.#init.monoMs()
     this.#suspicions.set(peer, { firstMs: this.#suspicions.get(peer)?.firstMs ?? lastMs, lastMs })
   }
 
-  /** Keeps the running roll call from finding a peer absent, because there is other evidence of its life. */
+  /** Prevents the running roll call from marking a peer absent, because other evidence shows that the peer is up. */
   excuse(peer: string): void {
     if (this.#round?.missing.has(shortNameOf(peer)) === true) this.#round.excused.add(shortNameOf(peer))
   }
 
-  /** Handles a message of a neighbour. Strangers get this peer's view, but can neither begin a roll call nor answer one. */
+  /** Handles a neighbour's message. A stranger gets this peer's current view, but can neither begin a roll call nor contribute names to one. */
   receive(from: string, { asks, present, ageMs }: RollCallMessage): void {
     if (!this.#init.isMember(from)) {
       if (asks) this.#askingStrangers.add(from)
@@ -105,7 +119,7 @@ export class RollCall {
     const round = this.#round
     if (round !== undefined && round.ticksLeft > 0 && present.length > 0) {
       round.isAnswered = true
-      // This peer passes the age on. Without a limit, a liar could make it too large for a valid message.
+      // Cap the reported age, because this peer forwards it. A malicious peer could otherwise make it too large for a valid message.
       round.sinceMs = Math.min(round.sinceMs, nowMs - Math.min(ageMs ?? 0, routineRollCallMs))
       const skipped = this.#askers.get(from)?.skipped
       for (const name of present) {
@@ -117,7 +131,7 @@ export class RollCall {
     if (begins) this.#send()
   }
 
-  /** Begins, continues or ends a roll call. Call it every `tickMs`. Durations count ticks, so that a suspended process misses no answer. */
+  /** Begins, continues or ends a roll call. Call it every `tickMs`. Durations count ticks, so that a suspended process misses no response. */
   tick(): void {
     const round = this.#round
     if (round !== undefined && round.ticksLeft > 0) {
@@ -146,7 +160,7 @@ export class RollCall {
       if (this.#init.neighbours().has(peer)) this.#suspicions.delete(peer)
       else firstMs = Math.min(firstMs, suspicion.firstMs)
     }
-    // Wait a little beyond the rest, so that it has ended at all other peers too.
+    // Wait a little longer than the cooldown, so that it has ended at all other peers too.
     const dueMs = Math.max(firstMs, this.#restsUntilMs()) + this.#patienceMs
     return this.#init.monoMs() >= Math.max(dueMs, this.#notBeforeMs)
   }
@@ -168,7 +182,8 @@ export class RollCall {
       ticksLeft: rollCallTicks.answers,
       isAnswered: false
     }
-    // A false age ends the rest early. This limit keeps the average rate, but lets a peer that joined late take part in the next roll call.
+    // A forged age would end the cooldown early, so `#notBeforeMs` also limits the average rate of roll calls. A peer that joined this one
+    // late can still take part in the next.
     this.#notBeforeMs = Math.max(this.#notBeforeMs + restMs, monoMs() + this.#patienceMs / 2)
     for (const asker of this.#askers.values()) asker.sentCount = 0
   }
@@ -177,7 +192,7 @@ export class RollCall {
     const round = this.#round
     if (round === undefined) return
     const { neighbours, isMember, send, monoMs } = this.#init
-    // Ask new neighbours too, but not so late that their own questions would begin another roll call.
+    // Send the request to new neighbours too, but not near the end of the cooldown. Their own requests would then begin another roll call.
     const isEarly = round.asked.size === 0 || monoMs() < this.#restsUntilMs() - this.#patienceMs / 2
     const candidates = round.ticksLeft > rollCallTicks.patience / 2 && isEarly ? [...neighbours()] : []
     const unasked = new Set(candidates.filter(peer => !round.asked.has(peer) && isMember(peer)))
@@ -192,7 +207,8 @@ export class RollCall {
 
   #end({ peers, missing, excused, sinceMs, isAnswered }: Round): void {
     const { neighbours, isMember, onResult } = this.#init
-    // Without any answer, this peer's own line is probably congested, or has just come back.
+    // If no neighbour has responded, this peer's own link is probably congested or has just reconnected. Discard the result, and repeat the
+    // roll call.
     if (!isAnswered && [...neighbours()].some(isMember)) return this.suspect()
     for (const [peer, { lastMs }] of this.#suspicions) if (lastMs <= sinceMs) this.#suspicions.delete(peer)
     const isAbsent = (peer: string): boolean =>
@@ -202,7 +218,10 @@ export class RollCall {
   }
 }
 
-/** Returns the names that a neighbour lacks. The first name is always sent, so that each question gets an answer. */
+/**
+ * Returns the names that a neighbour has not received yet, and marks them as sent. This peer's own name is never skipped, so that each
+ * request gets a response.
+ */
 function takeNews({ present }: Round, asker: Asker): string[] {
   const news = present.slice(asker.sentCount).filter(name => name === present[0] || !asker.skipped.has(name))
   asker.sentCount = present.length

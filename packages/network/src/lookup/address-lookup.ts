@@ -1,11 +1,11 @@
-// Finds a member whose address is unknown or outdated. A lookup sends requests, which travel from neighbour to neighbour until one of them
-// knows an address. The response returns the same way. A request never branches, and opens no connection.
+// Finds a member whose address is unknown or outdated. A lookup sends requests, which are forwarded from neighbour to neighbour until a
+// peer knows an address. The response returns along the same path. A request never branches, and opens no connection.
 //
-// Each peer remembers the neighbour that has brought a member's newest announcement. These *trails* lead back to the member, so two requests
-// usually suffice. A trail can be broken, or end at a liar. Further requests therefore take random steps. They succeed because syncs give an
-// address to the neighbours of the member's neighbours.
+// Each peer records which neighbour delivered a member's newest announcement. These reverse paths (*trails*) lead back to the member, so
+// two requests usually suffice. A trail can be broken, or end at a malicious peer. Further requests therefore do a random walk. They
+// succeed because syncs spread a member's address to all peers within two hops of it.
 //
-// Addresses carry no signature. The handshake proves an address, and the peer stores none before that.
+// Addresses are not signed. Only a successful handshake confirms an address, and the peer stores none before that.
 
 import { crc32 } from 'node:zlib'
 import { backoffMs, setNewest, TokenBucket, TokenBuckets } from '@instar/core'
@@ -25,7 +25,7 @@ export interface LookupRequest {
 export interface AddressLookupInit {
   /** Returns the admitted neighbours that accept requests. */
   readonly neighbours: () => readonly string[]
-  /** Returns the neighbour that has brought a member's newest announcement. */
+  /** Returns the neighbour that delivered a member's newest announcement, which is the next hop towards that member. */
   readonly trailTo: (peer: string) => string | undefined
   readonly addressesOf: (peer: string) => readonly string[]
   readonly memberCount: () => number
@@ -39,7 +39,7 @@ export interface AddressLookupInit {
 
 /** The number of requests in each round. The last two rounds run only if they cannot visit more peers than the network has. */
 const rounds = [2, 8, 32, 128]
-/** All trails to a member merge, so more requests on them would find nothing more. */
+/** The maximum number of requests per round that follow a trail. All trails to a member converge, so more such requests would find nothing new. */
 const trailRequestsMax = 4
 /** The next round begins after this time, even if responses or dials are pending. */
 const roundMs = 1500
@@ -53,7 +53,7 @@ interface Search {
   isConnected: boolean
 }
 
-/** Starts this peer's lookups, and answers or forwards the requests of others. */
+/** Starts this peer's lookups, and serves or forwards the requests of others. */
 export class AddressLookup {
   readonly #init: AddressLookupInit
   readonly #running = new Map<string, Promise<boolean>>()
@@ -72,7 +72,7 @@ export class AddressLookup {
   }
 
   /**
-   * Looks a peer up, and connects to it. Concurrent callers share one lookup. After a failure, further lookups fail at once, until the
+   * Looks a peer up, and connects to it. Concurrent callers share one lookup. After a failure, further lookups fail immediately, until the
    * backoff ends or the peer has another `epoch`.
    *
    * @returns whether the peer is connected
@@ -91,7 +91,7 @@ export class AddressLookup {
     if (untried.length > 0 || request.hops === 0) return untried
     const others = neighbours().filter(each => each !== from && each !== request.peer)
     const onTrail = this.#findTrail(request, others)
-    // When a much-called member dies, all its callers search at once.
+    // Rate-limit random forwarding for each wanted peer, because all callers of a popular member search at the same time when it dies.
     const next = onTrail ?? (this.#randomSteps.take(request.peer) ? this.#pick(others) : undefined)
     return next === undefined
       ? []
@@ -125,7 +125,8 @@ export class AddressLookup {
     const candidates = neighbours()
     const hops = Math.min(lookupLimits.hopsMax - 1, memberCount())
     const tried = Array.from(search.tried, address => crc32(address)).slice(0, lookupLimits.triedMax)
-    // Each neighbour causes one dial in a round. So a lying neighbour can neither cause many, nor displace the responses of others.
+    // Dial for at most one response per neighbour and round. So a malicious neighbour can neither cause many dials, nor displace the
+    // responses of others.
     const dialledFor = new Set<string>()
     const sendRequest = async (index: number): Promise<void> => {
       const request = { peer, hops, followsTrail: index < trailRequestsMax, tried }

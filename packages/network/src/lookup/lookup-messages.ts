@@ -7,7 +7,7 @@ import { decodeContainer, encodeContainer } from '../overlay/container.js'
 import { lookupLimits } from '../overlay/limits.js'
 import type { LookupRequest } from './address-lookup.js'
 
-/** One stream carries one request and its response. */
+/** The libp2p protocol id of address lookups. Each stream carries one request and its response. */
 export const lookupProtocol = '/instar/lookup/1'
 
 const requestSchema = z.object({
@@ -30,7 +30,7 @@ export function decodeLookupRequest(bytes: Uint8Array): Verdict<LookupRequest> {
   return decodeWith(requestSchema, bytes)
 }
 
-/** Encodes the first addresses, as many as a response may have. */
+/** Encodes a lookup response with at most `addressesPerPeerMax` of the addresses. */
 export function encodeLookupResponse(addresses: readonly string[]): Uint8Array {
   return encodeContainer({ addresses: addresses.slice(0, addressesPerPeerMax) }, [])
 }

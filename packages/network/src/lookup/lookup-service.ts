@@ -41,7 +41,7 @@ export class LookupService {
     const { overlay, announcements, roster } = init
     this.#init = init
     this.#lookup = new AddressLookup({
-      // A request names a member, so strangers and revoked or lapsed members get none.
+      // A request reveals a member's id, so none is sent to strangers, or to revoked or lapsed members.
       neighbours: () => overlay.neighboursWith(lookupProtocol).filter(peer => announcements.isAdmitted(peer)),
       trailTo: peer => this.#trails.get(peer),
       addressesOf: peer => overlay.addressesOf(peer),
@@ -53,14 +53,14 @@ export class LookupService {
     })
   }
 
-  /** Call it before the overlay starts. */
+  /** Registers the lookup protocol. Call it before the overlay starts. */
   async start(): Promise<void> {
     const { overlay, announcements, roster } = this.#init
-    // The roster's own strings cost no further memory.
+    // Reuse the roster's string for each peer id, so that the trails need no memory for copies.
     const toShared = (peer: string): string => roster().get(peer)?.announcement.peer ?? peer
     announcements.onHeard(({ peer }, from, admission) => {
       if (admission.by === 'nothing') return
-      // A move to the end for each announcement would make the map rebuild its table.
+      // Update an existing entry in place. Moving it to the end for each announcement would make the map rebuild its hash table.
       if (this.#trails.has(peer)) this.#trails.set(peer, toShared(from))
       else setNewest(this.#trails, toShared(peer), toShared(from), admittedMax)
     })
@@ -68,14 +68,14 @@ export class LookupService {
     await overlay.handle(lookupProtocol, (stream, peer) => this.#serve(stream, peer), { maxInboundStreams: 64 })
   }
 
-  /** Returns the addresses of a live member for a client, or none. This peer connects to the member first, which proves them. */
+  /** Returns the addresses of a live member for a client, or an empty list. This peer first connects to the member, which confirms the addresses. */
   async locate(peer: string): Promise<readonly string[]> {
     const { overlay, announcements, log } = this.#init
     if (!announcements.isLive(peer) || !announcements.isAdmitted(peer)) return []
     if (!overlay.neighbours().has(peer) && !this.#forClients.take(1, performance.now())) return []
     try {
       const { direction, remoteAddr } = await overlay.dialler.connect(peer)
-      // The member reports its other addresses only after the handshake.
+      // Add the dialled address, because the member reports its own addresses only some time after the handshake.
       return [...new Set([...(direction === 'outbound' ? [remoteAddr.toString()] : []), ...overlay.addressesOf(peer)])]
     } catch (thrown) {
       log.debug({ peer, cause: messageOf(thrown) }, 'could not locate a member for a client')
@@ -83,7 +83,10 @@ export class LookupService {
     }
   }
 
-  /** Silent members and invented ids cause no lookup. A peer that waits for its certificate may be missing from the roster. */
+  /**
+   * Looks up a live member, and returns whether it is now connected. Silent members and unknown ids cause no lookup. A peer with a queued
+   * certificate is looked up too, although it may be missing from the roster.
+   */
   async #maybeLookUp(peer: string): Promise<boolean> {
     const { roster, certificates } = this.#init
     const entry = roster().get(peer)
@@ -91,7 +94,7 @@ export class LookupService {
     return isSought && this.#lookup.connect(peer, entry?.announcement.epoch ?? 0)
   }
 
-  /** If this throws, the overlay resets the stream. */
+  /** Serves one lookup request. If this throws, the overlay resets the stream. */
   async #serve(stream: Stream, from: string): Promise<void> {
     const { overlay, announcements } = this.#init
     // In a private network, a credential also admits an author, and a member whose announcement has not arrived yet.
@@ -114,10 +117,11 @@ export class LookupService {
       await frames.write(encodeLookupRequest(request), { signal })
       const response = decodeLookupResponse((await frames.read({ signal })).subarray())
       await stream.close({ signal })
-      // The handshake proves only the id in the address. Another id would lead the caller to the liar.
+      // Drop addresses with another peer id. The handshake verifies only the id in the address, so the caller could otherwise be connected
+      // to an attacker.
       return response.verdict === 'accept' ? response.value.filter(address => peerOf(address) === request.peer) : []
     } catch (thrown) {
-      // The other requests take other ways.
+      // One failed request is harmless, because the lookup's other requests take other paths.
       this.#init.log.debug({ peer: neighbour, cause: messageOf(thrown) }, 'a request got no response')
       stream?.abort(thrown as Error)
       return []

@@ -4,20 +4,26 @@ import { multiaddr } from '@multiformats/multiaddr'
 import type { KnownPeer } from '../store/store.js'
 
 const peersMax = 1000
-/** How many addresses of one peer are kept from one source, and passed on. */
+/** The maximum number of addresses of one peer that are stored per source, or sent to other peers. */
 export const addressesPerPeerMax = 8
-/** Measured as JSON, where one character can take six bytes. Otherwise a stranger's addresses could overfill this peer's hello. */
+/**
+ * The size limit of one address, measured as JSON, where one character can take six bytes. Otherwise a stranger's addresses could push this
+ * peer's hello over its size limit.
+ */
 const addressBytesMax = 256
 const retryMinMs = 1000
 const backoffMaxMs = 60_000
-/** Members are redialled soon, so that a peer reconnects quickly when its link returns. `Neighbours` limits the total rate. */
+/**
+ * The maximum dial backoff for a member. It is short, so that a peer reconnects quickly when its link returns. `Neighbours` limits the
+ * total dial rate.
+ */
 const memberBackoffMaxMs = 1000
 
 /** A known peer. Its `addresses` are those that it has reported itself. */
 interface Entry extends KnownPeer {
   /** Addresses from the ticket or the configuration. They are kept, because a peer may not know its own DNS name. */
   readonly configured: readonly string[]
-  /** Addresses from third parties. Once the peer was met, they are used only after a failed dial. */
+  /** Addresses from third parties. Once this peer has connected to the listed peer, they are used only after a failed dial. */
   readonly heard: readonly string[]
   readonly errors: readonly AddressFailure[]
   /** Whether this peer has ever connected to the listed peer. If not, the addresses are unconfirmed and are evicted first. */
@@ -49,8 +55,7 @@ export class AddressBook {
 
   /**
    * Adds addresses that no connection has confirmed yet. They never replace addresses from another source.
-   *
-   * @param source - `addresses` stands for those that were stored before a restart
+   * @param source - where the addresses come from. The value `'addresses'` means that they were stored before a restart
    * @returns whether an unknown peer was added
    */
   hear(peers: readonly KnownPeer[], source: 'heard' | 'configured' | 'addresses' = 'heard'): boolean {

@@ -1,6 +1,7 @@
 // Every peer verifies every announcement, so a member of a large network should announce a release only three times: ready, upgrading and
-// committed. All other changes wait, and usually leave with one of these. A member's *rank* is the number of live peers ahead of it in the
-// roll-out. The first members announce soonest, because all others wait for them, and operators watch them (§13).
+// committed. All other changes are delayed, and are usually sent with one of these three. A member's *rank* is the number of live peers
+// ahead of it in the roll-out. The first members have the shortest delays, because all others wait for them, and operators watch them
+// (§13).
 
 import {
   comparePhases,
@@ -13,7 +14,7 @@ import {
 
 type Progress = AnnouncementContent['versions'][number]
 
-/** For each kind of change, the part of an announcement that it concerns. The first kind whose part differs applies. */
+/** For each kind of change, a function that selects the relevant fields of an announcement. A change has the first kind whose fields differ. */
 const parts = {
   /** The member begins or ends an upgrade, fails, loses its service, or is in a group with a limit. */
   urgent: content => [
@@ -24,7 +25,10 @@ const parts = {
   ],
   /** All members make this change at about the same time: a version is ready, blocked, paused, stopped or retired. */
   shared: content => [content.served, listStandings(content, () => true)],
-  /** A step before a version is ready. That includes a block, because a slow download blocks many peers at once, and usually ends soon. */
+  /**
+   * Progress before a version is ready. That includes becoming blocked, because a slow download blocks many peers at the same time, and
+   * usually ends soon.
+   */
   step: content => listProgress(content).flatMap(each => (isReady(each) ? [] : [decisivePartOf(each)])),
   /** A change of any field that no other kind names, such as the labels. */
   slow: ({ versions, updates: _, ...content }) => [
@@ -43,11 +47,11 @@ const parts = {
       rest
     ])
   }),
-  /** Only the reason for a wait has changed. Each commit changes the reason of every waiting peer. */
+  /** Only the reason why the peer waits has changed. Each commit in the network changes that reason at every waiting peer. */
   explanation: content => content
 } satisfies Record<string, (content: AnnouncementContent) => unknown>
 
-/** How much a change matters to other peers. */
+/** The kind of a change in this peer's announcement. It determines how long the announcement may be delayed. */
 export type Change = keyof typeof parts
 
 const detailFields: ReadonlySet<string> = new Set<keyof AnnouncementContent>([
@@ -67,7 +71,10 @@ export function classifyChange(
   return (Object.keys(parts) as Change[]).find(change => differsIn(parts[change], before, after))
 }
 
-/** Whether a phase has changed, or another field that gates read. Such a change has the higher rate limit. */
+/**
+ * Whether a phase, or another field that upgrade gates read, differs between two announcements. Such a change may be announced at the
+ * higher rate.
+ */
 export function isDecisiveChange(before: AnnouncementContent | undefined, after: AnnouncementContent): boolean {
   return differsIn(
     each => [each.running, each.served, each.channel, listProgress(each).map(decisivePartOf)],
@@ -76,18 +83,20 @@ export function isDecisiveChange(before: AnnouncementContent | undefined, after:
   )
 }
 
-/** With at most this many other peers, announcements cost too little to hold any back. */
+/** With at most this many other peers, announcements are so cheap that none is delayed. */
 const fewPeers = 4
-/** This is 500 announcements a second. The longest delay stays below `patienceMs`, after which waves pass over a peer that is not ready. */
+/**
+ * Staggers a change that all members make, to 500 announcements a second. The longest delay stays below `patienceMs`, after which a wave
+ * skips a peer that is not ready.
+ */
 const sharedDelay = { msPerPeer: 2, msMax: 20_000 }
 const stepDelay = { msPerPeer: 1000, msMax: 60_000 }
 const detailDelay = { msPerRank: 10_000, msMax: 20 * 60_000 }
 const explanationMsPerPeer = 3000
 
 /**
- * Returns how many milliseconds a change waits for a later one that replaces it.
- *
- * @param place the member's position in the roll-out, from 0 to 1
+ * Returns how many milliseconds to delay the announcement of a change, so that a later change can replace it.
+ * @param position the member's position in the roll-out, from 0 to 1
  */
 export function delayOfChange(change: Change, livePeers: number, place: number): number {
   const peers = Math.max(0, livePeers - fewPeers)
@@ -126,7 +135,7 @@ const sameStanding: Partial<Record<Phase, Phase>> = {
   trial: 'preparing'
 }
 
-/** Returns for the selected versions only whether each is ready, upgrading, committed, failed, stopped or blocked. */
+/** Returns a coarse status for each selected version: only whether it is ready, upgrading, committed, failed, stopped or blocked. */
 function listStandings(content: AnnouncementContent, isSelected: (progress: Progress) => boolean): unknown[] {
   return listProgress(content)
     .filter(each => isReady(each) && isSelected(each))

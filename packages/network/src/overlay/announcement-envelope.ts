@@ -48,13 +48,16 @@ interface SignedRecord {
   readonly credentialsHash: string
 }
 
-/** A short or whole envelope that is parsed, but not verified. Its content may choose a queue, but must not influence a decision. */
+/**
+ * An announcement's envelope, short or complete, that is parsed but not yet verified. Its content may select a validation queue, but must
+ * not influence a decision.
+ */
 export interface Claim {
   readonly bytes: Uint8Array
   readonly record: SignedRecord
   /** The peer whose key the record names. */
   readonly signer: string
-  /** The announcement without the certificate. */
+  /** The parsed announcement, without its certificate. */
   readonly statement: Verdict<Announcement>
 }
 
@@ -62,14 +65,17 @@ export interface Claim {
 export const envelopeBytesMax = announcementBytesMax + 512
 
 /**
- * A verified envelope, in the form in which a peer keeps thousands. Its parts are strings with one character for each byte, because an array
- * of bytes costs more memory and garbage collection. All envelopes of a peer share one copy of the credentials.
+ * A verified envelope in a compact form, because a peer stores thousands of them. Its parts are Latin-1 strings, because byte arrays cost
+ * more memory and garbage collection. All envelopes of one signer share one copy of the credentials.
  */
 export class KeptEnvelope {
   readonly #record: string
   readonly #credentials: { readonly text: string; readonly hash: string }
 
-  /** @param withCredentials an envelope that has the same credentials. A short envelope needs it */
+  /**
+   * @param withCredentials a stored envelope whose credentials this one shares. It is required if `bytes` is a short envelope, which has no
+   *   credentials
+   */
   constructor(bytes: Uint8Array, withCredentials?: KeptEnvelope) {
     this.#record = toText(bytes.subarray(0, recordEndOf(bytes)))
     this.#credentials = withCredentials
@@ -81,12 +87,12 @@ export class KeptEnvelope {
     return this.#credentials.text.length
   }
 
-  /** Whether a claim names the credentials of this envelope. */
+  /** Whether the given record has the hash of this envelope's credentials. */
   hasCredentialsOf({ record }: Pick<Claim, 'record'>): boolean {
     return record.credentialsHash === this.#credentials.hash
   }
 
-  /** Whether a claim is this envelope, in its short or its whole form. */
+  /** Whether the received bytes equal this envelope, with or without its credentials. */
   equals({ bytes }: Claim): boolean {
     return toText(bytes) === (isShort(bytes) ? this.#record : this.#record + this.#credentials.text)
   }
@@ -116,14 +122,15 @@ export async function sealAnnouncement(statement: Announcement, identity: Privat
   return new Uint8Array(Buffer.concat([length, signed, credentials]))
 }
 
-/** Returns the short form of an envelope if its peer's previous envelope has the same credentials, and otherwise the whole envelope. */
+/** Strips the credentials from an envelope if its signer's previous envelope has the same ones. Otherwise returns the envelope unchanged. */
 export function shortenEnvelope(envelope: Uint8Array, previous: Uint8Array | undefined): Uint8Array {
   const isSame = previous !== undefined && Buffer.compare(credentialsOf(envelope), credentialsOf(previous)) === 0
   return isSame ? envelope.subarray(0, recordEndOf(envelope)) : envelope
 }
 
 /**
- * Completes a short envelope from another envelope of its signer, and returns all other bytes unchanged. Verifies no signature.
+ * Adds the missing credentials to a short envelope, from another envelope of the same signer. Any other input is returned unchanged.
+ * Verifies no signature.
  * @returns undefined if the credentials are unknown
  */
 export function completeEnvelope(
@@ -137,13 +144,13 @@ export function completeEnvelope(
   return kept?.hasCredentialsOf({ record }) === true ? new KeptEnvelope(bytes, kept).toBytes() : undefined
 }
 
-/** Returns the peer whose key a short or whole envelope names. Verifies no signature. */
+/** Returns the id of the peer whose key is in an envelope, without verifying the signature. */
 export function claimedSignerOf(bytes: Uint8Array): string | undefined {
   const record = parseRecord(bytes)
   return record && toPeerId(record.key)
 }
 
-/** Parses a short or whole envelope. Never throws. */
+/** Parses an announcement's envelope, with or without credentials. Verifies no signature, and never throws. */
 export function parseClaim(bytes: Uint8Array, network: string): Verdict<Claim> {
   if (bytes.length > envelopeBytesMax)
     return reject('TooLarge', `${bytes.length} bytes, but the limit is ${envelopeBytesMax}`)
@@ -154,16 +161,15 @@ export function parseClaim(bytes: Uint8Array, network: string): Verdict<Claim> {
   return accept({ bytes, record, signer, statement })
 }
 
-/** Whether a claim has its credentials, or can take them from `known`, the newest envelope of its signer. */
+/** Whether an envelope contains its credentials, or can take them from `known`, the newest envelope of the same signer. */
 export function canComplete(claim: Claim, known: KeptEnvelope | undefined): boolean {
   return !isShort(claim.bytes) || known?.hasCredentialsOf(claim) === true
 }
 
 /**
- * Verifies a claim. A forged one gets the verdict `reject`, because it can never become valid (§13). An announcement that another release
- * may be able to read is ignored (§16).
- *
- * @param known the newest envelope of the signer, which a short envelope needs. The result then has no certificate
+ * Verifies a parsed envelope. A forged one gets the verdict `reject`, because it can never become valid (§13). An announcement that another
+ * release of Instar may be able to read is ignored (§16).
+ * @param known the signer's newest envelope, which supplies the credentials for a short envelope. The result then has no certificate
  */
 export function verifyClaim(claim: Claim, known?: KeptEnvelope): Verdict<Announcement> {
   const { bytes: envelope, record, signer, statement } = claim
@@ -184,7 +190,7 @@ export function verifyClaim(claim: Claim, known?: KeptEnvelope): Verdict<Announc
   return withCertificate(statement.value, parts[0])
 }
 
-/** Parses and verifies a whole envelope. See {@link verifyClaim}. */
+/** Parses and verifies an envelope that includes its credentials. See {@link verifyClaim}. */
 export function openAnnouncement(envelope: Uint8Array, network: string): Verdict<Announcement> {
   const claim = parseClaim(envelope, network)
   return claim.verdict === 'accept' ? verifyClaim(claim.value) : claim
@@ -203,7 +209,10 @@ export function readStoredAnnouncement(envelope: Uint8Array): Announcement | und
 
 const ageMsMax = 10 * 365 * 86_400_000
 
-/** Converts the reported length of a silence to a time. The length is capped, because the status cannot print every number as a date. */
+/**
+ * Converts the reported duration of a peer's silence to the time at which it began. The duration is capped, because the status cannot print
+ * every number as a date.
+ */
 export function toSilentSinceMs(ageMs: number, nowMs: number): number {
   return nowMs - Math.min(Math.max(0, ageMs), ageMsMax)
 }
@@ -216,7 +225,8 @@ function parseCredentials({ payload }: SignedRecord, envelope: Uint8Array): Verd
 }
 
 function withCertificate(statement: Announcement, certificate: Uint8Array | undefined): Verdict<Announcement> {
-  // Peers remember a verification for as long as the credentials stay the same. So a certificate counts only there.
+  // Accept a certificate only in the credentials. Peers cache its verification until the credentials change, so a certificate in the record
+  // would bypass that check.
   if (statement.certificate !== undefined) return ignore('NotAnAnnouncement', 'its record contains a certificate')
   if (certificate === undefined) return accept(statement)
   if (certificate.length === 0 || certificate.length > certificateBytesMax)
@@ -277,12 +287,15 @@ function hasAt(bytes: Uint8Array, at: number, part: ArrayLike<number>): boolean 
   return true
 }
 
-/** The peer id of each recent key. Encoding a key in base 58 is slow. */
+/** Caches the peer id of each recent key, because encoding a key in base 58 is slow. */
 const peerIds = new Map<string, string>()
 /** Any neighbour can invent keys, so the cache is cleared at this size. */
 const peerIdsMax = 50_000
 
-/** A peer id is the identity multihash of the key's Protobuf message. That hash has the code 0 where the record has a tag. */
+/**
+ * Derives the peer id from an Ed25519 key. The id is the identity multihash of the key's Protobuf message. Its bytes equal the start of the
+ * record, except that the first byte is the multihash code 0.
+ */
 function toPeerId(key: Uint8Array): string {
   const keyText = toText(key)
   const known = peerIds.get(keyText)

@@ -40,8 +40,8 @@ export interface AnnouncementPublisherInit {
 }
 
 /**
- * Signs and publishes the announcements that describe this peer's state. Urgent changes are sent immediately. Other changes wait for a
- * time that grows with the network (§13).
+ * Signs and publishes the announcements that describe this peer's state. Urgent changes are sent immediately. Other changes are delayed by
+ * a time that grows with the size of the network (§13).
  */
 export class AnnouncementPublisher {
   readonly #init: AnnouncementPublisherInit
@@ -83,7 +83,7 @@ export class AnnouncementPublisher {
     this.#plan()
   }
 
-  /** Announces that this peer stops, unless a copy of it may go on running. */
+  /** Announces that this peer is stopping. It announces nothing if another process with the same identity may still be running. */
   async stop(): Promise<void> {
     if (this.#init.run.standing === 'alone') this.#publish(true, true)
     this.#running = false
@@ -159,7 +159,7 @@ export class AnnouncementPublisher {
       this.#dueAtMs = Infinity
       return
     }
-    // Counting reads the whole roster, so do it once for each announcement.
+    // Count the live peers only once per announcement, because counting scans the whole roster.
     if (this.#dueAtMs === Infinity) this.#livePeers = this.#init.livePeers()
     this.#dueAtMs = Math.min(this.#dueAtMs, nowMs + delayOfChange(change, this.#livePeers, this.#init.place()))
     const waitMs = Math.max(this.#dueAtMs - nowMs, this.#pace.waitMs(isDecisive, nowMs))
@@ -189,7 +189,7 @@ export class AnnouncementPublisher {
     void this.#inTurn(async () => {
       try {
         const envelope = await sealAnnouncement(statement, identity)
-        // Other peers may know nothing about a stranger, or about this peer at the start of an epoch.
+        // Include the credentials if this peer is a stranger or starts a new epoch, because other peers may not have stored them.
         const previous = certificate === undefined || statement.seq === 1 ? undefined : this.#newest
         this.#newest = envelope
         await this.#init.publish(shortenEnvelope(envelope, previous))

@@ -25,19 +25,22 @@ interface AnnouncementTopicInit {
   isLiveMember(peer: string): boolean
   /** Verifies an announcement, and puts it into the roster. */
   validate(claim: Claim, known: KeptEnvelope | undefined, from: string): Verdict<unknown>
-  /** Runs if this peer could not take gossip, because its certificate is unknown or a queue is full. */
+  /** Runs if this peer had to drop a gossiped announcement, because the signer's certificate is unknown or the validation queue is full. */
   onMissed(about: string, from: string): void
 }
 
 const missedMax = 1000
 
-/** Joins the gossip topic of announcements. Completes short envelopes, and gives new failure reports priority (§13). */
+/**
+ * Subscribes to the gossip topic for announcements. It adds the stored credentials to short envelopes, and gives new failure reports
+ * priority (§13).
+ */
 export class AnnouncementTopic {
   readonly #init: AnnouncementTopicInit
   readonly #topic: Topic
-  /** The peers whose gossip this peer has missed, and therefore not relayed. */
+  /** The peers whose gossiped announcement this peer had to drop, and so has not relayed. */
   readonly #missed = new Map<string, true>()
-  /** The envelopes that only a sync has brought so far. */
+  /** The envelopes that have arrived by a sync but not yet by gossip. This peer has not relayed them. */
   readonly #unrelayed = new WeakSet<KeptEnvelope>()
 
   constructor(init: AnnouncementTopicInit) {
@@ -58,10 +61,10 @@ export class AnnouncementTopic {
     return this.#topic.subscribers()
   }
 
-  /** Gossips an announcement from a sync, if it is a new failure report or if no gossiped copy may follow. Never rejects. */
+  /** Publishes an announcement from a sync on the gossip topic, if it is a new failure report or may not arrive by gossip any more. Never rejects. */
   async maybeRelay(claim: Claim, before: HeardAnnouncement | undefined, from: string): Promise<void> {
     const priority = choosePriority(claim, before)
-    // A newcomer does not gossip the old reports of all members.
+    // A report counts as new only if an earlier announcement is known. Otherwise a newcomer would gossip the old reports of all members.
     const isNewReport = priority === 'report' && before !== undefined
     if (!this.#missed.delete(claim.signer) && claim.signer !== from && !isNewReport) {
       const kept = this.#findEnvelope(claim.signer)
@@ -75,7 +78,8 @@ export class AnnouncementTopic {
 
   #receive(data: Uint8Array, from: string): Received | undefined {
     const { network, overlay } = this.#init
-    // In a private network, a peer shows its certificate to all peers in its roster. So no stranger may get into the roster.
+    // In a private network, drop gossip from strangers, so that they cannot enter the roster. A peer shows its certificate to all peers in
+    // its roster.
     if (overlay.privacy.isPrivate() && !overlay.privacy.mayKnow(from)) return undefined
     const parsed = parseClaim(data, network)
     if (parsed.verdict !== 'accept') return { priority: 'routine', validate: () => parsed }
@@ -98,7 +102,7 @@ export class AnnouncementTopic {
       this.#noteMissed(claim, from)
       return ignore('UnknownCertificate', 'its certificate has just changed')
     }
-    // A sync that overtakes the gossip must not end its spread.
+    // If a sync delivered this announcement first, accept the gossiped copy anyway. Ignoring it as a duplicate would stop its propagation.
     const isSynced = known !== undefined && this.#unrelayed.has(known) && known.equals(claim)
     if (!isSynced || !this.#init.isLiveMember(claim.signer)) return this.#init.validate(claim, known, from)
     this.#unrelayed.delete(known)
@@ -117,7 +121,10 @@ export class AnnouncementTopic {
   }
 }
 
-/** Old failures stay in a member's announcements for a long time, and must not give all of them priority. */
+/**
+ * Gives an announcement the priority `report` only if it reports a new failure. Old failures stay in a member's announcements for a long
+ * time, and must not raise the priority of each one.
+ */
 function choosePriority({ statement }: Claim, before: HeardAnnouncement | undefined): GossipPriority {
   const trouble = statement.verdict === 'accept' ? listTrouble(statement.value) : []
   const known = before === undefined || trouble.length === 0 ? [] : listTrouble(before.statement)

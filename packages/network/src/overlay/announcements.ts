@@ -77,7 +77,7 @@ const acceptedRates: AnnouncementRates = { ...defaultRates, urgentPerMinute: 30 
 
 /** Extra data about an announcement. It is kept here because the core does not need it. */
 interface Signed extends Pick<HeardAnnouncement, 'kept' | 'receivedAtMs'> {
-  /** Belongs to the certificate in `kept`. */
+  /** The cached result of verifying the certificate in the envelope `kept`. */
   readonly verification: Verification
   readonly paces: Paces
 }
@@ -103,7 +103,7 @@ export class Announcements {
   readonly #topic: AnnouncementTopic
   readonly #publisher: AnnouncementPublisher
   readonly #now: () => number
-  /** The peers whose newest announcement or silence is not stored yet. */
+  /** The peers whose newest announcement or liveness status has not been written to disk yet. */
   readonly #unstored = new WriteBehind(peers => this.#store(peers))
 
   constructor(init: AnnouncementsInit) {
@@ -129,7 +129,10 @@ export class Announcements {
     })
   }
 
-  /** Restores the stored announcements. Their peers are silent until there is a sign of life. Call it before the overlay starts. */
+  /**
+   * Restores the stored announcements. Their peers count as silent until a connection, an announcement or a roll call shows that they are
+   * up. Call it before the overlay starts.
+   */
   async start(signal?: AbortSignal): Promise<void> {
     await loadStoredRoster({ ...this.#init, signal }, stored => {
       const { peer, statement, admission, envelope, receivedAtMs, verification, silentSinceMs = Infinity } = stored
@@ -146,7 +149,10 @@ export class Announcements {
     await Promise.all([this.#init.overlay.flush(), this.#unstored.flush()])
   }
 
-  /** Announces this peer's state: at once if other peers act on the change, and otherwise together with later changes. A private network gets no name. */
+  /**
+   * Announces this peer's state: immediately if other peers act on the change, and otherwise batched with later changes. In a private
+   * network, the announcement omits the peer's name.
+   */
   announce(content: AnnouncementContent): void {
     const { name: _, ...nameless } = content
     this.#publisher.announce(this.#init.overlay.privacy.isPrivate() ? nameless : content)
@@ -167,7 +173,8 @@ export class Announcements {
         const verification = this.#signedOf(peer)?.verification
         const before = verification?.verifiedUnder
         admissions.set(peer, this.#judge(peer))
-        // A stranger's announcement is not stored. Its sender may be admitted now, for example at a new peer that has learnt the rules.
+        // Also store the announcement of a former stranger, which was not stored before. It may be admitted now, for example after this
+        // peer has first received the admission document.
         const wasStranger = this.#roster.get(peer)?.admission.by === 'nothing'
         if (wasStranger || verification?.verifiedUnder !== before) this.#unstored.add(peer)
       }
@@ -257,10 +264,10 @@ export class Announcements {
     return this.#init.namedPeers
   }
 
-  /** Deletes the stored announcements of peers that the core has forgotten. Never rejects. */
+  /** Deletes the stored announcements of peers that the core has evicted from the roster. Never rejects. */
   async forget(peers: readonly string[]): Promise<void> {
     try {
-      // Skip peers that have reappeared since the core forgot them.
+      // Skip peers that have reappeared since the core evicted them.
       for (const peer of peers) if (this.#roster.get(peer) === undefined) await this.#init.store.dropAnnouncement(peer)
     } catch (thrown) {
       // A failed deletion is harmless, because it is repeated after the next restart.
@@ -273,7 +280,10 @@ export class Announcements {
     this.#listeners.add(listener)
   }
 
-  /** Sets the listener for gossip that has an unknown certificate, or has met a full queue. It should sync with the neighbour `from`. */
+  /**
+   * Sets the listener for gossip that was dropped because its certificate is unknown or the validation queue was full. The listener should
+   * sync with the neighbour `from`.
+   */
   onMissedGossip(listener: (peer: string, from: string) => void): void {
     this.#onMissedGossip = listener
   }
@@ -337,8 +347,8 @@ export class Announcements {
   }
 
   /**
-   * Like `submit`, for an announcement received during a sync. A neighbour cannot forge the announcements of other peers, but it can select
-   * them and lie about their silence. So only admitted neighbours may pass them on (§13).
+   * Like `submit`, for an announcement received during a sync. A neighbour cannot forge other peers' announcements, but it can withhold
+   * some, and lie about which peers are silent. So only admitted neighbours may forward them (§13).
    */
   async hearFrom(neighbour: string, envelope: Uint8Array, silentMs: number): Promise<Verdict<Announcement>> {
     const { overlay } = this.#init
@@ -347,7 +357,7 @@ export class Announcements {
     const { statement } = claim.value
     const claimed = statement.verdict === 'accept' ? statement.value : undefined
     const known = claimed && this.heardOf(claimed.peer)
-    // Several neighbours may send the same announcements, and checking a signature is slow.
+    // Skip known announcements before verifying them. Several neighbours may send the same ones, and checking a signature is slow.
     if (claimed !== undefined && known !== undefined && !isNewer(claimed, known.statement)) return alreadyKnown
     const isOwn = claimed?.peer === overlay.peerId
     if (!isOwn && !this.#listensTo(neighbour)) return ignore('Hearsay', 'this peer waits for a peer of its ticket')
@@ -359,9 +369,9 @@ export class Announcements {
   }
 
   /**
-   * Whether this peer takes any announcement from a neighbour. A newcomer listens only to the peers of its ticket at first, and chooses its
-   * version from their random sample (§14). Any other neighbour may be revoked, and hide that by old documents. And a minority could
-   * outvote the sample, if each of its peers introduced itself.
+   * Whether this peer accepts any announcement from a neighbour. At first, a newcomer accepts only those from the peers in its ticket, and
+   * chooses its version from their random sample of the network (§14). Any other neighbour may be revoked, and could hide that by sending
+   * old trust documents. A minority could also outvote the sample, if each of its peers connected and announced itself.
    */
   #listensTo(neighbour: string): boolean {
     const { state } = this.#init.engine
@@ -375,7 +385,8 @@ export class Announcements {
 
   #mayGossip(about: string, from: string): boolean {
     const { engine, overlay } = this.#init
-    // Gossip is no random sample, even from a peer of the ticket: it brings the peers that announce most often.
+    // A newcomer that waits for its sample ignores relayed gossip, even from a peer in its ticket. Gossip is biased towards the peers that
+    // announce most often.
     const needsSample = !hasJoined(engine.state) && !isAlone(engine.state) && waitsForTicketPeer(engine.state)
     if (!needsSample && this.isAdmitted(from)) return true
     return about === overlay.peerId || (about === from && this.#listensTo(from))
@@ -449,7 +460,7 @@ export class Announcements {
     try {
       if (records.length > 0) await this.#init.store.writeAnnouncements(records)
     } catch (thrown) {
-      // A failed write is harmless: the announcement is in memory, and a sync brings it again after a restart.
+      // A failed write is harmless: the announcement is in memory, and a sync delivers it again after a restart.
       this.#init.log.warn({ cause: messageOf(thrown) }, 'could not store an announcement')
     }
   }
@@ -459,7 +470,7 @@ function extractCertificate(kept: KeptEnvelope): string | undefined {
   return readStoredAnnouncement(kept.toBytes())?.certificate
 }
 
-/** The certificate is large and already checked. The core does not need it. */
+/** Removes the certificate from an announcement. The certificate is large and already verified, and the core does not need it. */
 function withoutCertificate(statement: Announcement): Announcement {
   if (statement.certificate === undefined) return statement
   const { certificate: _, ...rest } = statement

@@ -1,19 +1,20 @@
-// Sync, and gossip with Instar 0.4.0, send each message as `0xC1 | raw DEFLATE`, or unchanged if that saves nothing. No plain message starts with 0xC1.
-// Signatures and message ids cover the plain bytes, because builds of zlib differ in their output.
+// The compression of single messages, which syncs use, and gossip with Instar 0.4.0. A message is sent as `0xC1 | raw DEFLATE`, or
+// unchanged if that saves nothing. No plain message starts with 0xC1. Signatures and message ids cover the plain bytes, because builds of
+// zlib differ in their output.
 
 import { deflateRawSync, inflateRawSync } from 'node:zlib'
 
 const marker = 0xc1
 
-/** A message grows at most by this factor. Otherwise a few bytes could cause much work, and evade the rate limits. */
+/** Decompression expands a message by at most this factor. Otherwise a few bytes could cause much work, and evade the rate limits. */
 const growthMax = 16
 
 /** A compressed message has at least this size, because each call of zlib has a fixed cost. */
 const packedBytesMin = 128
 
 /**
- * Text that messages often contain, with the most frequent last. It is a part of the wire format, so never edit it. A new field needs no
- * entry: it only takes a few more bytes.
+ * The DEFLATE dictionary: text that messages often contain, with the most frequent last. It is part of the wire format, so never edit it. A
+ * new field needs no entry, and only compresses a little worse.
  */
 const dictionary = Buffer.from(
   [
@@ -39,7 +40,10 @@ const dictionary = Buffer.from(
   ].join('')
 )
 
-/** Returns a message in the form in which it travels. `bytesMax` is the limit that the receiver passes to {@link decompress}. */
+/**
+ * Compresses a message for the wire, or returns it unchanged if that saves nothing or breaks a limit. `bytesMax` is the limit that the
+ * receiver passes to {@link decompress}.
+ */
 export function compress(plain: Uint8Array, bytesMax: number): Uint8Array {
   if (plain.length > bytesMax) return plain
   const packed = Buffer.concat([Buffer.of(marker), deflateRawSync(plain, { dictionary })])
@@ -53,10 +57,11 @@ export function decompress(bytes: Uint8Array, bytesMax: number): Uint8Array {
   try {
     const maxOutputLength = Math.min(bytesMax, bytes.length * growthMax)
     const plain = inflateRawSync(bytes.subarray(1), { dictionary, maxOutputLength })
-    // Gossip relays the bytes as they have arrived, so refuse a padded message. The copy frees zlib's much larger buffer.
+    // Refuse a padded message that is no smaller than its content, because gossip relays the bytes as they arrived. Copying the result
+    // frees zlib's much larger buffer.
     return bytes.length < plain.length ? new Uint8Array(plain) : bytes
   } catch {
-    // The marker makes the bytes invalid for every reader.
+    // Return the compressed bytes. They start with the marker, so every parser rejects them.
     return bytes
   }
 }
@@ -65,7 +70,10 @@ export function decompress(bytes: Uint8Array, bytesMax: number): Uint8Array {
 
 /** The window of DEFLATE. */
 const historyBytes = 32 * 1024
-/** The sender pads a frame with zeros until it meets these limits. They have the same purpose as those of a single message. */
+/**
+ * The maximum expansion ratio and the minimum size of a compressed gossip frame, which keep a few bytes from causing much work. The sender
+ * pads a frame with zeros until it meets both.
+ */
 export const frameLimits = { growthMax: 8, bytesMin: 24 }
 
 /** Returns a function that compresses the frames of one stream, in order. */

@@ -103,7 +103,10 @@ export class ConnectionLimiter {
   }
 }
 
-/** Returns the IP address of the other end. The programs behind one relay count as one machine, apart from the relay itself. */
+/**
+ * Returns the key for per-machine limits: the IP address of the other end. All connections through one relay share one key, which differs
+ * from that of the relay itself.
+ */
 export function machineOf(address: Multiaddr): string {
   try {
     const machine = isNetworkAddress(address) ? getNetConfig(address).host : address.toString()

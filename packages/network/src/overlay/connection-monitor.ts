@@ -4,14 +4,14 @@ import { pingLimits } from './limits.js'
 
 export interface ConnectionMonitorInit {
   readonly connections: () => readonly Connection[]
-  /** Whether a connection leads to an admitted neighbour. Other connections cannot delay the pings of these. */
+  /** Whether a peer is an admitted neighbour. These peers are pinged separately, so that other connections cannot delay their pings. */
   readonly isPreferred: (peer: string) => boolean
   readonly limits?: typeof pingLimits
 }
 
 /**
  * Closes connections that stay silent after a ping. libp2p's own monitor pings every connection in every round, which costs 4 % of a core
- * with 300 idle clients. This monitor pings a fixed number of clients per round. Its pings of members are the probes of §13.
+ * with 300 idle clients. This monitor pings a fixed number of clients per round. Its pings of members are the liveness probes of §13.
  */
 export class ConnectionMonitor {
   readonly #init: ConnectionMonitorInit
@@ -35,7 +35,7 @@ export class ConnectionMonitor {
     clearInterval(this.#timer)
   }
 
-  /** Pings the connections that have waited longest for a ping. Resolves when each of them has answered, or has been closed. */
+  /** Pings the connections that have waited longest for a ping. Resolves when each of them has responded, or has been closed. */
   async pingRound(): Promise<void> {
     const preferred: Connection[] = []
     const others: Connection[] = []
@@ -49,7 +49,8 @@ export class ConnectionMonitor {
     const { idleRounds, fewMembers, perRoundMax } = this.#limits
     const rounds = preferred.length > fewMembers ? idleRounds : 1
     const due = [
-      // On a busy line, the other end's ping may wait behind its data. It then needs this end's pings as a sign of life.
+      // Ping busy connections in every round. The other end's own ping may be queued behind its data, so it needs this end's pings to see
+      // that the connection is alive.
       ...preferred.filter(each => this.#isBusy(each) || this.#round - lastRound(each) >= rounds),
       ...others.sort((a, b) => lastRound(a) - lastRound(b)).slice(0, perRoundMax)
     ]

@@ -1,6 +1,6 @@
 import type { AddressFailure } from '@instar/rpc'
 
-/** Which other peers are connected. Times are by the wall clock. */
+/** This peer's connectivity: which peers are connected, and which dials have failed. Times are by the wall clock. */
 export interface Contacts {
   readonly connected: ReadonlySet<string>
   /** The addresses of members that this peer could not reach, with their last errors. The peers of its ticket come first. */

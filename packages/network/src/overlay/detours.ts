@@ -11,7 +11,7 @@ export interface DetoursInit {
   readonly connector: Connector
   readonly book: AddressBook
   readonly neighbours: ReadonlySet<string>
-  /** Runs when gossip with a neighbour starts again. Messages may have been lost. */
+  /** Runs when the gossip stream to a neighbour is reopened. Messages may have been lost in the meantime. */
   readonly onRepair: (peer: string) => void
   readonly log: Logger
 }
@@ -25,7 +25,7 @@ const sendsGossip = ({ direction, writeStatus, protocol }: Stream): boolean =>
 /** Replaces relayed connections with direct ones where possible, and moves gossip to the connection that remains. */
 export class Detours {
   readonly #init: DetoursInit
-  /** For each relayed connection: which direct ways were last tried, and when. */
+  /** For each relayed connection, the addresses and the best connection at the last attempt to replace it, and the time of that attempt. */
   readonly #tried = new WeakMap<Connection, { readonly ways: string; readonly atMs: number }>()
   /** For the best connection to each neighbour: in how many rounds in a row the gossip stream was missing. */
   readonly #silentRounds = new WeakMap<Connection, number>()
@@ -34,7 +34,10 @@ export class Detours {
     this.#init = init
   }
 
-  /** Call it every few seconds. Both ends try, because often only one of them can be dialled. */
+  /**
+   * Repairs gossip streams, and tries to replace relayed connections. Call it every few seconds. Both ends try, because often only one of
+   * them can be dialled.
+   */
   maintain(): void {
     const { node, book, connector, neighbours, log } = this.#init
     const connections = node.getConnections()
@@ -53,7 +56,10 @@ export class Detours {
     }
   }
 
-  /** gossipsub does not replace a stream that has failed, or whose connection has closed. An identification makes it open a new one. */
+  /**
+   * Reopens the gossip stream to a neighbour if it is missing. Gossipsub does not replace a stream that has failed or lost its connection,
+   * but running libp2p's identify makes it open a new one.
+   */
   #maybeRepairGossip(peer: string, connections: readonly Connection[]): void {
     const { node, connector, onRepair, log } = this.#init
     if (connections.some(({ streams }) => streams.some(sendsGossip))) {
@@ -75,7 +81,7 @@ export class Detours {
   async #replace(relayed: Connection, peer: string): Promise<void> {
     const { connector, book } = this.#init
     const direct = await connector.connectDirectly(peer, book.addressesOf(peer))
-    // The direct connection may be an old one that has died unnoticed.
+    // Ping the direct connection before closing the relayed one, because it may be an old connection that has died unnoticed.
     if (await roundTrip(direct, answerMs)) await relayed.close()
   }
 }

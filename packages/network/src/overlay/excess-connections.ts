@@ -9,7 +9,7 @@ export interface OpenConnection {
   readonly openedAtMs: number
   /** Whether the other end is a peer of this network and not a client. */
   readonly neighbour: boolean
-  /** Whether one end has a place at the other's relay. */
+  /** Whether one end holds a relay reservation at the other. */
   readonly holdsReservation?: boolean
 }
 
@@ -19,11 +19,11 @@ export interface ExcessConnection {
 }
 
 /**
- * Selects the connections to close when the limit is exceeded. Attacks usually come from a few machines, so the machine with the most connections
- * loses its newest connection first.
+ * Selects the connections to close when the limit is exceeded. Attacks usually come from a few machines, so the machine with the most
+ * connections loses its newest connection first.
  *
  * Two kinds of connection are protected, because they are unlikely to belong to an attacker: outbound connections, and connections to the
- * longest-connected neighbours. A member with a place at this relay is protected too, because it would become unreachable.
+ * longest-connected neighbours. A member with a reservation at this relay is protected too, because it would become unreachable.
  *
  * If all peers run on one machine, the newest connection is closed.
  */
@@ -55,7 +55,7 @@ function protectedOf(byAge: readonly OpenConnection[], protectedMax: number): Re
   const peers = new Set<string>()
   for (const { peer, inbound, neighbour } of byAge)
     if (inbound && neighbour && peers.size < protectedMax) peers.add(peer)
-  // Only one connection of each such member counts, so that these members cannot fill the limit.
+  // Protect only one connection of each member with a relay reservation, so that these members cannot use up the connection limit.
   const reserved = new Map(byAge.filter(each => each.holdsReservation).map(each => [each.peer, each]))
   return new Set([...byAge.filter(each => !each.inbound || peers.has(each.peer)), ...reserved.values()])
 }

@@ -1,9 +1,10 @@
-// A link lies between gossipsub and the stream to one neighbour. Gossipsub still sees single messages, with their ids, offers and scores.
+// A link is the layer between gossipsub and the stream to one neighbour. Gossipsub still sees single messages, with their ids, IHAVE offers
+// and peer scores.
 //
-// - A quiet link sends each message at once. A busy link sends a batch at least four times a second, with failure reports first.
+// - An idle link sends each message immediately. A busy link sends a batch at least four times a second, with failure reports first.
 // - The link leaves out messages and offers that the neighbour has itself sent or offered.
-// - If the neighbour reads slowly, the backlog waits here and not in the stream. So a halt or a failure report can pass it.
-// - Frames to a neighbour with `linkProtocol` are compressed as one stream. Instar 0.4.0 gets each message compressed by itself.
+// - If the neighbour reads slowly, the backlog queues here and not in the stream. So a halt or a failure report can overtake the backlog.
+// - Frames to a neighbour with `linkProtocol` are compressed as one stream. For Instar 0.4.0, each message is compressed separately.
 
 import { hash } from 'node:crypto'
 import { TokenBucket } from '@instar/core'
@@ -11,11 +12,12 @@ import { addGossipLayer, type GossipFrame, type GossipOutput } from '@instar/rpc
 import { compress, createFrameDecoder, createFrameEncoder, decompress } from './compression.js'
 import { gossipLimits } from './limits.js'
 
-/** Gossipsub with compressed frames. */
+/** The libp2p protocol id of Instar's variant of gossipsub, which compresses its frames. */
 export const linkProtocol = '/instar/gossip/1'
 
 /**
- * - `immediate`: trust documents, such as a halt, and this peer's own announcements. They wait for no batch.
+ * The priority with which a gossip message is sent and validated:
+ * - `immediate`: trust documents, such as a halt, and this peer's own announcements. They are never batched.
  * - `report`: another member's new failure or inconclusive result.
  * - `routine`: all other announcements.
  */
@@ -29,24 +31,30 @@ interface Message {
 interface MessageNotes {
   id?: string
   priority?: GossipPriority
-  /** The form for Instar 0.4.0. */
+  /** The separately compressed message, for neighbours that run Instar 0.4.0. */
   compressed?: Uint8Array
 }
 
-/** Offers consist of ids, so ids are short. To hide a message of another peer, an attacker would have to match all 96 bits. */
+/**
+ * Message ids are short, because IHAVE offers consist of them. To suppress another peer's message, an attacker would have to forge a
+ * message with the same 96 bits.
+ */
 const messageIdBytes = 12
 const batchEveryMs = 250
-/** A small network never sends more frames than this in a row, so it waits for no batch. */
+/** The number of frames that a link can send in a burst before it starts batching. A small network never exceeds it. */
 const framesAtOnce = 16
-/** The receiver parses all that has arrived without a break. So a full batch does not wait for more. */
+/** The size limit of a batch, which is sent as soon as it is full. The receiver parses all received bytes without yielding to other work. */
 const batchBytesMax = 64 * 1024
-/** A link remembers at least this many of the ids that its neighbour has, and at most twice as many. */
+/** A link tracks which message ids its neighbour already has. It keeps at least this many of the newest ids, and at most twice as many. */
 const knownIdsMin = 2048
 
-/** Gossipsub passes the same array to the validator and to each link. So the array carries the notes, which is faster than a `WeakMap`. */
+/**
+ * The key under which a message's byte array stores its metadata, which is faster than a `WeakMap`. This works because gossipsub passes the
+ * same array to the validator and to each link.
+ */
 const notes = Symbol('notes')
 
-/** Puts a {@link GossipLink} before each neighbour. Call it before the start. */
+/** Makes gossipsub send to each neighbour through a {@link GossipLink}. Call it before gossipsub starts. */
 export function useLinks(pubsub: object): void {
   addGossipLayer(pubsub, {
     protocol: linkProtocol,
@@ -63,23 +71,26 @@ export function setPriority(data: Uint8Array, priority: GossipPriority): void {
   notesOn(data).priority = priority
 }
 
-/** Returns the id of a plain message, with one character for each byte. */
+/** Computes the gossipsub id of an uncompressed message, as a Latin-1 string. */
 export function toMessageId(topic: string, data: Uint8Array): string {
   const compute = () => hash('sha256', Buffer.concat([Buffer.from(`${topic}\0`), data]), 'binary')
   return (notesOn(data).id ??= compute().slice(0, messageIdBytes))
 }
 
-/** Returns the id as bytes. Gossipsub keeps them for seconds, so they must not lie in Node's shared pool of buffers. */
+/**
+ * Computes a message's gossipsub id as bytes. They get their own buffer, because gossipsub keeps ids for seconds, which would retain Node's
+ * shared buffer pool.
+ */
 export function toMessageIdBytes({ topic, data }: Message): Uint8Array {
   return new Uint8Array(Buffer.from(toMessageId(topic, data), 'latin1'))
 }
 
-/** Converts an id in an offer or a request to the form of {@link toMessageId}. */
+/** Converts a message id from an IHAVE or IWANT to the string form of {@link toMessageId}. */
 export function toIdText(id: Uint8Array): string {
   return Buffer.from(id).toString('latin1', 0, messageIdBytes)
 }
 
-/** The outgoing gossip for one neighbour. It ends with its stream. */
+/** Queues and batches the outgoing gossip for one neighbour. It lives as long as its stream. */
 export class GossipLink {
   readonly #stream: GossipOutput['rawStream']
   readonly #send: (frame: GossipFrame) => boolean
@@ -94,7 +105,10 @@ export class GossipLink {
     this.#send = send
   }
 
-  /** Sends a frame's subscriptions and controls at once, and its messages by their priority. Returns false if the stream refuses them. */
+  /**
+   * Sends a frame's subscriptions and control messages immediately, and sends or queues its messages by priority. Returns false if the
+   * stream refuses the frame.
+   */
   send({ subscriptions, messages, control }: GossipFrame): boolean {
     const immediate: Message[] = []
     for (const { topic, data = new Uint8Array() } of messages) {
@@ -145,7 +159,7 @@ export class GossipLink {
     if (messages.length > 0) this.#send({ subscriptions: [], messages })
   }
 
-  /** Returns undefined if no control is left. */
+  /** Removes the ids that the neighbour already has from the IHAVE offers. Returns undefined if no control message is left. */
   #withoutKnownOffers(control: NonNullable<GossipFrame['control']>): GossipFrame['control'] {
     const ihave = (control.ihave ?? [])
       .map(offer => ({ ...offer, messageIDs: offer.messageIDs.filter(id => !this.#isKnown(toIdText(id))) }))

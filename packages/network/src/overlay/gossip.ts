@@ -11,8 +11,8 @@ export interface TopicInit {
   readonly topic: string
   readonly bytesMax: number
   /**
-   * Takes a first, cheap look at a message from the neighbour `from`. Returns undefined if this peer cannot take the message from that
-   * neighbour now. The message is then ignored, but its copies from other neighbours are not.
+   * Does a cheap first check of a message from the neighbour `from`. Returns undefined if this peer cannot accept the message from that
+   * neighbour now. That copy is then ignored, but copies from other neighbours are still processed.
    */
   receive(data: Uint8Array, from: string): Received | undefined
 }
@@ -42,9 +42,9 @@ export interface GossipInit {
 }
 
 /**
- * Publishes and receives messages on the gossip topics. The size of a received message is checked first. The message then waits in a
- * queue for its validation (§5, §13). Each neighbour has one queue for each priority, so a halt or a failure passes any backlog. A
- * neighbour that fakes a priority gains only the turns of that queue.
+ * Publishes and receives messages on the gossip topics. The size of a received message is checked first. The message then waits in a queue
+ * for its validation (§5, §13). Each neighbour has one queue per priority, so a halt or a failure report overtakes any backlog. The queues
+ * are served round-robin, so faking a priority gains a neighbour only that queue's share.
  */
 export class Gossip {
   readonly #init: GossipInit
@@ -72,7 +72,7 @@ export class Gossip {
         invariant(data.length <= bytesMax, `a message on ${topic} fits its largest size`)
         // There are no neighbours before startup. Peers that connect later receive the content through sync.
         if (!isStarted()) return 0
-        // Links attach their notes to the array, so do not pass on the caller's.
+        // Publish a new view of the bytes, because the gossip links attach metadata to the array that they get.
         const message = data.subarray()
         setPriority(message, priority)
         return (await pubsub.publish(topic, message)).recipients.length
@@ -81,7 +81,7 @@ export class Gossip {
     }
   }
 
-  /** Subscribes to all topics. Call it after the start. */
+  /** Subscribes to all topics. Call it after gossipsub has started. */
   subscribe(): void {
     for (const topic of this.#topics) this.#init.pubsub.subscribe(topic)
   }
@@ -90,7 +90,8 @@ export class Gossip {
     // Check the size before anything reads the message (R19).
     if (data.length > init.bytesMax)
       return reject('TooLarge', `${data.length} bytes, but the limit is ${init.bytesMax}`)
-    // Gossipsub drops all later copies of a message. Forget an ignored copy at once, so that its sender cannot hide the message.
+    // Gossipsub drops all later copies of a message that it has seen. Evict an ignored copy from that cache, so that its sender cannot
+    // suppress the message.
     const ignoreCopy = (code: string, detail: string): Verdict<unknown> => {
       forgetMessage(this.#init.pubsub, init.topic, data)
       return ignore(code, detail)

@@ -26,7 +26,7 @@ export interface HeadMessage {
 }
 
 /**
- * Creates the message that tells neighbours about this peer's trusted documents. Peers with the same documents create identical messages,
+ * Creates the message that notifies neighbours of this peer's trusted documents. Peers with the same documents create identical messages,
  * which gossip deduplicates.
  *
  * Halts and evidence of forks come first, because receivers must be able to act on them without further requests (P1, R20). The remaining

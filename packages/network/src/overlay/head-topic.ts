@@ -24,7 +24,7 @@ const batchMaxMs = 250
 /** The minimum interval between syncs that this peer starts in order to update an outdated neighbour. */
 const nudgeMs = 5000
 
-/** Joins the gossip topic on which peers tell each other about new trust documents. Call it before the overlay starts. */
+/** The gossip topic on which peers notify each other of new trust documents. Create it before the overlay starts. */
 export class HeadTopic {
   readonly #init: HeadTopicInit
   readonly #topic: Topic
@@ -84,7 +84,7 @@ export class HeadTopic {
     const { trust, overlay } = this.#init
     if (verdict.verdict === 'ignore' && verdict.code === 'NeedsNewerTrust')
       verdict = await this.#hold(message.value, data.length, from)
-    // Fetch a descriptor that the message leaves out before relaying the message, because the next peers will ask this one for it.
+    // Fetch a descriptor that the message leaves out before relaying the message, because the next peers will request it from this peer.
     else if (
       verdict.verdict !== 'reject' &&
       trust.missingDescriptors().some(each => each.version <= message.value.heads.descriptors)
@@ -118,8 +118,8 @@ export class HeadTopic {
   }
 
   /**
-   * Whether there is room to hold another message while its missing documents are fetched. A per-neighbour limit stops one sender from
-   * using all the room.
+   * Whether the limits allow holding another message while its missing documents are fetched. A per-neighbour limit stops one sender from
+   * using all the capacity.
    */
   #hasRoom(bytes: number, from: string): boolean {
     const bytesHeld = this.#held.reduce((sum, each) => sum + each.bytes, 0)

@@ -1,7 +1,7 @@
 import { silentForMs, type Admission, type Announcement, type RosterEntry } from '@instar/core'
 import type { KeptEnvelope } from './announcement-envelope.js'
 
-/** An entry of the roster together with its signed original, at one moment. */
+/** A snapshot of another peer's roster entry, together with the signed envelope in which its announcement arrived. */
 export class HeardAnnouncement {
   /** The decoded announcement, without its certificate. */
   readonly statement: Announcement
@@ -20,7 +20,7 @@ export class HeardAnnouncement {
     this.kept = signed.kept
   }
 
-  /** Each read makes a copy. */
+  /** The bytes of the signed envelope. Each access creates a new copy. */
   get envelope(): Uint8Array {
     return this.kept.toBytes()
   }

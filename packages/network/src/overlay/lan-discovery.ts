@@ -7,7 +7,7 @@ export interface LanDiscoveryInit {
   readonly network: string
   /** Returns this peer's multiaddrs, each with `/p2p/<peer id>`. */
   readonly addresses: () => readonly string[]
-  /** Receives a text that another machine has sent as its address. */
+  /** Receives an address that another machine has announced over multicast DNS. The text is not validated yet. */
   readonly onAddress: (address: string) => void
   readonly log: Logger
 }

@@ -85,7 +85,7 @@ const decodeRpcLimits = {
   maxPeerInfos: 16
 }
 
-/** Compresses each message by itself. Links do their own compression. */
+/** Compresses each gossip message separately. It is used only without gossip links, which do their own compression. */
 const dataTransform = {
   inboundTransform: (_: string, data: Uint8Array) => decompress(data, gossipLimits.messageBytesMax),
   outboundTransform: (_: string, data: Uint8Array) => compress(data, gossipLimits.messageBytesMax)
@@ -121,7 +121,7 @@ export async function createNode(init: NodeInit): Promise<Node> {
       inboundConnectionThreshold: 10_000
     },
     services: {
-      // A connection whose identification times out never becomes a neighbour, so allow for a slow line.
+      // Use a long timeout to allow for slow links. A peer whose identify request times out never becomes a neighbour.
       identify: identify({ timeout: 60_000 }),
       listening: listeningService,
       ping: ping(),
@@ -149,7 +149,7 @@ export function forgetPeerLater(node: Node, peer: PeerId, log: Logger): void {
   }, forgetAfterMs).unref()
 }
 
-/** Creates gossipsub with a limited reading speed; see {@link withPacedStreams}. */
+/** Creates gossipsub with a rate limit on reading from each neighbour; see {@link withPacedStreams}. */
 function pacedGossipsub(init: NodeInit, now: () => number): (components: GossipSubComponents) => GossipSub {
   const create = gossipsub({
     // Do not let gossipsub sign messages. Their content is already signed, and a second signature would give identical messages different
@@ -163,12 +163,14 @@ function pacedGossipsub(init: NodeInit, now: () => number): (components: GossipS
     maxInboundDataLength: gossipLimits.rpcBytesMax,
     maxOutboundBufferSize: gossipLimits.unsentBytesMax,
     decodeRpcLimits,
-    // Never ask neighbours to leave out a message. The request goes out before the first copy is checked, and that copy may be dropped.
+    // Never send IDONTWANT, which asks neighbours not to send a message. It would go out before the first copy is validated, and that copy
+    // may be dropped.
     idontwantMinDataSize: Infinity,
-    // Offer each message to all neighbours outside the mesh. Strangers can fill the mesh, and would get most offers of a random choice.
+    // Send IHAVE offers to all neighbours outside the mesh. Strangers can fill the mesh, and would also get most offers if the recipients
+    // were chosen at random.
     gossipFactor: 1,
-    // A peer gets each message from most of its mesh. The offers fill any gap, so the mesh can be smaller than the default of 4 to 12.
-    // Keep `Dhi` above twice `Dlo`. Otherwise the meshes fill up as peers join, and have no room for the next one.
+    // A peer gets each message from most of its mesh, and IHAVE offers fill any gap. So the mesh can be smaller than the default of 4 to 12
+    // peers. Keep `Dhi` above twice `Dlo`. Otherwise all meshes fill up as peers join, and none accepts the next peer.
     D: 3,
     Dlo: 2,
     Dhi: 5,
@@ -177,7 +179,7 @@ function pacedGossipsub(init: NodeInit, now: () => number): (components: GossipS
     mcacheGossip: heartbeatsPerOfferMax,
     mcacheLength: 2 * heartbeatsPerOfferMax,
     floodPublish: false,
-    // A batch would bypass `gateGossip`.
+    // Gossipsub's batch publishing would bypass `gateGossip`.
     batchPublish: false,
     fallbackToFloodsub: false,
     allowPublishToZeroTopicPeers: true,
@@ -193,17 +195,23 @@ function pacedGossipsub(init: NodeInit, now: () => number): (components: GossipS
     const pubsub = withFewerOffers(create(withPacedStreams(components, now, init.isAdmitted)))
     skipDeliveryRecords(pubsub)
     if (init.getsGossip !== undefined) gateGossip(pubsub, init.getsGossip)
-    // The gate lies below the queues, so a revoked neighbour gets no queued message.
+    // Install the links after the recipient filter, so that queued messages still pass that filter. A revoked neighbour then gets no queued message.
     if (init.links) useLinks(pubsub)
     return pubsub
   }
 }
 
-/** An offer lists the messages of this many heartbeats, which are one second apart. So no message is left out. */
+/**
+ * The maximum number of heartbeats, one second each, between two IHAVE offers. An offer lists the messages of this many heartbeats, so no
+ * message is left out.
+ */
 const heartbeatsPerOfferMax = 6
 const offersPerHeartbeat = 3
 
-/** Offers less often with more neighbours. One offer to each neighbour in every second would cost more than the messages themselves. */
+/**
+ * Makes gossipsub send IHAVE offers less often as the number of neighbours grows. One offer per neighbour and second would cost more than
+ * the messages themselves.
+ */
 function withFewerOffers(pubsub: GossipSub): GossipSub {
   let heartbeats = 0
   gateGossipOffers(pubsub, () => {
@@ -214,7 +222,7 @@ function withFewerOffers(pubsub: GossipSub): GossipSub {
   return pubsub
 }
 
-/** Makes gossipsub forget that it has received a message, so that it checks the next copy. */
+/** Removes a message from gossipsub's cache of seen messages, so that gossipsub validates the next copy again. */
 export function forgetMessage(pubsub: GossipSub, topic: string, data: Uint8Array): void {
   forgetGossip(pubsub, toMessageId(topic, data))
 }

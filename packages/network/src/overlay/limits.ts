@@ -55,14 +55,14 @@ export const pingLimits = limits({
    * longer than a round, so that the other end's pings keep a busy connection alive.
    */
   silenceMs: 12_000,
-  /** The same for a relayed connection, whose bytes arrive in larger pieces. Its relay ends it earlier if one side is dead. */
+  /** The ping timeout for a relayed connection, whose bytes arrive in larger chunks. The relay closes the connection earlier if one end is dead. */
   relayedSilenceMs: 40_000
 })
 
 export const rollCallLimits = limits({
   /** The maximum size of a message. The names of all members fit into one message. */
   messageBytesMax: 640 * 1024,
-  /** The rate limit for messages from one peer, in bytes per second. Each message counts `messageCostBytes` more than its names. */
+  /** The rate limit for messages from one peer, in bytes per second. Each message counts as the size of its names plus `messageCostBytes`. */
   bytesPerSecond: 32 * 1024,
   messageCostBytes: 1024,
   /** A message that cannot be sent within this time is dropped. */
@@ -75,10 +75,10 @@ export const lookupLimits = limits({
   /** The rate limit for the requests that a peer starts, and for those from one neighbour: average per second, and burst size. */
   requestsPerSecond: 20,
   requestsAtOnce: 400,
-  /** The rate limit for forwarding the requests for one member to a random neighbour: average per second, and burst size. */
+  /** The rate limit for forwarding lookups of one member to a random neighbour: average per second, and burst size. */
   randomStepsPerSecond: 0.2,
   randomStepsAtOnce: 48,
-  /** The rate limit for the members that a peer dials for all its clients: average per second, and burst size. */
+  /** The rate limit for the members that a peer dials on behalf of its clients, all together: average per second, and burst size. */
   forClientsPerSecond: 2,
   forClientsAtOnce: 64,
   /** The backoff after a failed lookup. It doubles with each failure, and ends when the member restarts. */
@@ -88,17 +88,17 @@ export const lookupLimits = limits({
   requestMs: 10_000,
   /** The maximum size of a request or a response. */
   messageBytesMax: 4096,
-  /** The maximum number of failed addresses that a request excludes. */
+  /** The maximum number of already dialled addresses that a request can list, so that the response leaves them out. */
   triedMax: 64
 })
 
-/** What a publicly reachable peer relays for others. Its operator can change these limits with the setting `relay`. */
+/** Limits on what a publicly reachable peer relays for others. Its operator can change them with the setting `relay`. */
 export const relayLimits = limits({
-  /** How many members can be reached through this peer. */
+  /** How many members can hold a relay reservation at this peer. */
   members: 128,
-  /** How many relayed connections can be open. Clients and joining peers get half of them, and a quarter from one machine. */
+  /** How many relayed connections can be open. Clients and joining peers together may use half of them, and those from one machine a quarter. */
   connections: 1024,
-  /** Megabits per second for all relayed connections together. Further data waits. */
+  /** Megabits per second for all relayed connections together. Excess data is delayed. */
   mbits: 100
 })
 
@@ -113,13 +113,13 @@ export const banLimits = limits({
 export const gossipLimits = limits({
   /**
    * The rate limit for reading gossip from one neighbour: average bytes per second, and burst size. Excess gossip is delayed, not dropped.
-   * The rate allows about 1,400 announcements per second. A stranger's compressed frames count eightfold.
+   * The rate allows about 1,400 announcements per second. A stranger's compressed frames count with eight times their size.
    */
   bytesPerSecond: mebibyte / 4,
   bytesAtOnce: 4 * mebibyte,
   /** The maximum number of bytes buffered from a neighbour while the rate limit pauses its stream. */
   windowBytesMax: mebibyte / 2,
-  /** No topic allows a larger message, after decompression. */
+  /** The maximum size of a gossip message on any topic, after decompression. */
   messageBytesMax: 32 * 1024,
   /** The maximum size of one gossipsub frame. A frame can carry several gossip messages that a peer requested together. */
   rpcBytesMax: mebibyte,
@@ -131,7 +131,10 @@ export const gossipLimits = limits({
   /** The maximum number of gossip messages validated concurrently: per neighbour, and in total. */
   judgingPerPeerMax: 16,
   judgingMax: 64,
-  /** The maximum number of one neighbour's messages of each priority that can wait for validation. A sync fetches further ones. */
+  /**
+   * The maximum number of one neighbour's messages of each priority that can wait for validation. Further messages are dropped, and a later
+   * sync fetches their content.
+   */
   waitingPerPeerMax: 4096,
   waitingBytesPerPeerMax: 2 * mebibyte,
   /**
@@ -168,14 +171,17 @@ export const syncLimits = limits({
    */
   servedBytesPerMinute: 64 * mebibyte,
   servedBytesAtOnce: 256 * mebibyte,
-  /** The maximum number of concurrent outgoing sync exchanges. It applies separately to admitted neighbours and to all others. */
+  /** The maximum number of concurrent outgoing sync exchanges. The limit applies separately to admitted neighbours and to all others. */
   pullsMax: 8,
   /** The maximum bytes and pages received in one sync exchange. The next exchange fetches the rest. */
   pulledBytesMax: 64 * mebibyte,
   pagesMax: 1000,
   /** Above this many members, neighbours compare rosters with a peer one at a time, while a sync for documents runs in parallel. */
   smallRosterMax: 200,
-  /** A neighbour loses its turn if its page takes longer than `turnMs`. No neighbour waits longer than `turnWaitMs` for its turn. */
+  /**
+   * When rosters are compared with one neighbour at a time, the next neighbour starts if a page takes longer than `turnMs`. No neighbour
+   * waits longer than `turnWaitMs`.
+   */
   turnMs: 1000,
   turnWaitMs: 6000,
   /** A sync may run one further exchange each time it has delivered new announcements of this many different members. */
@@ -183,7 +189,7 @@ export const syncLimits = limits({
   /** The interval between the syncs that repair missed gossip. It grows with the roster, from the first value to the second. */
   repairMinMs: 100,
   repairMaxMs: 2000,
-  /** The timeouts for a sync message of which almost nothing arrives, and for a whole sync exchange. */
+  /** Two timeouts: for a sync message whose transfer has stalled, and for a whole sync exchange. */
   messageMs: 10_000,
   exchangeMs: 60_000,
   /**

@@ -7,7 +7,7 @@ import { peerOf, type AddressBook } from './address-book.js'
 const neighboursWanted = 8
 /** A peer that lacks a relay dials members with a public address until it has this many neighbours. */
 const neighboursForRelayMax = 32
-/** If all those relays are full, the peer tries a few others at this interval. */
+/** If all relays among its neighbours are full, a peer dials a few other possible relays at this interval. */
 const relaySearchMs = 15_000
 const dialsAtOnce = 4
 const maintainMs = 2000
@@ -28,7 +28,7 @@ export interface NeighboursInit {
   readonly isAdmitted?: ((peer: string) => boolean) | undefined
   /** Whether this peer has too few relays. Default: false. */
   wantsRelay?(): boolean
-  /** Whether this peer has no relay, because those that it has asked are full. Default: false. */
+  /** Whether this peer has no relay reservation, because the relays that it has tried are full. Default: false. */
   isTurnedAway?(): boolean
   connected(): ReadonlySet<string>
   neighbours(): ReadonlySet<string>
@@ -82,7 +82,8 @@ export class Neighbours {
     // First dial a neighbour that has disconnected, to find out whether it is still running.
     const left = this.#init.book.unsure()
     const isExploring = wanted <= 0 && this.#isTimeToExplore(left !== undefined)
-    // Strangers must not fill all places. While no neighbour is admitted, keep dialling admitted peers and bootstrap peers.
+    // Strangers must not isolate this peer by being its only neighbours. While no neighbour is admitted, keep dialling admitted peers and
+    // bootstrap peers.
     const { isAdmitted = () => true } = this.#init
     const isCutOff = ![...this.#init.neighbours()].some(isAdmitted)
     const seeksRelay = this.#init.wantsRelay?.() === true && this.#init.neighbours().size < neighboursForRelayMax
@@ -94,7 +95,7 @@ export class Neighbours {
     const busy = new Set([...this.#init.connected(), ...this.#dialling])
     const candidates = this.#init.book.candidates(busy)
     const first = candidates.filter(({ peer }) => peer === left?.peer)
-    // A network without public peers searches for ever, so look only at a sample in each round.
+    // Check only a sample of the candidates in each round, because in a network without public peers the search for a relay never ends.
     const relays = candidates.slice(0, seeksRelay ? 100 : 0).filter(({ peer }) => this.#mayBeRelay(peer))
     const members = [...relays.slice(0, 2), ...candidates.filter(({ peer }) => isCutOff && this.#isMember(peer))]
     const chosen: KnownPeer[] = []
@@ -136,7 +137,7 @@ export class Neighbours {
   #takeDial(peer: string): boolean {
     const { book } = this.#init
     if (!book.hasFailed(peer) || this.#bootstrapPeers.has(peer)) return true
-    // Peers that this peer has met have their own limit, so that invented addresses cannot use it up.
+    // Peers that were connected before have a separate rate limit, so that invented addresses cannot use it up.
     return this.#redials.take(book.hasMet(peer) ? 'met' : 'unconfirmed')
   }
 

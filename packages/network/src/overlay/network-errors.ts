@@ -5,7 +5,7 @@ export function unreachable(what: string, thrown: unknown): InstarError {
   return new InstarError('Unreachable', `No connection to ${what}: ${messageOf(thrown)}.`, { cause: thrown })
 }
 
-/** Explains why a peer cannot listen on its addresses. */
+/** Converts a failure to listen into an InstarError that names the address and the remedy. */
 export function toListenError(listen: readonly string[], thrown: unknown): InstarError {
   const text = messageOf(thrown, 2000)
   const address = listen.find(each => text.includes(each)) ?? listen.join(', ')

@@ -17,7 +17,7 @@ export interface OverlayInit {
   readonly announce?: readonly string[]
   /** Limits for relaying, which only a publicly reachable peer does. `false` turns it off. */
   readonly relay?: Partial<typeof relayLimits> | false
-  /** Whether to ask the router for a forwarded port. */
+  /** Whether to request a forwarded port from the router with UPnP. */
   readonly upnp?: boolean
   /** Whether to look for peers in the local network. */
   readonly mdns?: boolean
@@ -29,7 +29,7 @@ export interface OverlayInit {
   readonly isAdmitted?: (peer: string) => boolean
   /** Lifts the connection limits for peers that share one IP address. Default: true if the peer listens only on loopback. */
   readonly sameMachine?: boolean
-  /** The pace of the pings that detect dead connections. `false` turns them off. */
+  /** The interval and timeouts of the pings that detect dead connections. `false` turns them off. */
   readonly pings?: typeof pingLimits | false
   /** Stores the addresses of known peers, so that they survive a restart. */
   readonly store?: Pick<Store, 'readKnownPeers' | 'writeKnownPeers'>

@@ -43,23 +43,29 @@ interface OverlayEvents {
   left: string
   /** The addresses of a neighbour, or of this peer, have changed. */
   moved: string
-  /** A peer cannot be dialled, for another reason than before. */
+  /** A dial to a peer has failed, with different errors than the last time. */
   unreachable: string
 }
 
 const openTimeoutMs = 15_000
 const flushTimeoutMs = 1000
 const maintainEveryMs = 2000
-/** A ticket names this many peers, with this many addresses each. */
+/** A ticket lists at most this many peers, and this many addresses for each. */
 const inTicket = { peers: 4, addresses: 4 }
 const failuresShownMax = 16
 const saveEveryMs = 30_000
-/** The addresses of the first peers are stored at once. After an early crash, this peer would otherwise know no address to dial. */
+/**
+ * The address book is saved immediately while it has at most this many peers. After an early crash, this peer would otherwise know no
+ * address to dial.
+ */
 const savedAtOnceMax = 4
 
 /** The connections of this peer to others, with streams and gossip. Peer ids are strings. */
 export class Overlay {
-  /** Set it before the start. It depends on parts that need the overlay. */
+  /**
+   * Decides which peers may receive data about members. Set it before `start`. It is not a constructor argument, because it depends on
+   * parts that need the overlay.
+   */
   privacy: Privacy = noPrivacy
   readonly #init: OverlayInit
   readonly #node: Node
@@ -145,9 +151,10 @@ export class Overlay {
   }
 
   static async open(init: OverlayInit): Promise<Overlay> {
-    // The node calls these functions only after its start.
+    // These callbacks can refer to `overlay` before it exists, because the libp2p node calls them only after it has started.
     const parts = await createOverlayParts(init, {
-      // Any stranger gets these addresses, and a relayed one names another member. Members get all addresses in a sync.
+      // In a private network, leave out relayed addresses. They reveal another member's id, and any stranger can request this list. Members
+      // get all addresses in a sync.
       addresses: () => overlay.addresses().filter(each => !overlay.privacy.isPrivate() || !relayAddressOf(each)),
       getsGossip: peer => overlay.privacy.mayKnow(peer),
       holdsReservation: peer => overlay.#reachability.holdsReservation(peer),
@@ -166,7 +173,7 @@ export class Overlay {
   ticketAddresses(): readonly string[] {
     if (this.privacy.isPrivate()) return this.addresses().slice(0, inTicket.addresses)
     const members = this.admittedNeighbours()
-    // A peer prints a ticket at its start, before it has neighbours.
+    // Fall back to the bootstrap peers, because a peer prints a ticket at startup, before it has neighbours.
     const peers = members.length > 0 ? members : this.#init.bootstrap.flatMap(address => peerOf(address) ?? [])
     const others = widestFirst(peers.flatMap(peer => this.#book.vettedAddressesOf(peer))).filter(isBeyondMachine)
     const byPeer = [...Map.groupBy([...this.addresses(), ...others], peerOf).values()]
@@ -179,7 +186,7 @@ export class Overlay {
   }
 
   connected(): ReadonlySet<string> {
-    // libp2p's `getPeers` would parse and print every id again.
+    // Avoid libp2p's `getPeers`, which would parse and format every peer id again.
     return new Set(this.#node.getConnections().map(({ remotePeer }) => remotePeer.toString()))
   }
 
@@ -218,7 +225,7 @@ export class Overlay {
     }
   }
 
-  /** @throws InstarError PortInUse */
+  /** Starts listening, and begins to dial other peers. @throws InstarError PortInUse */
   async start(): Promise<void> {
     this.#book.hear((await this.#init.store?.readKnownPeers()) ?? [], 'addresses')
     this.#hasReadBook = true
@@ -278,7 +285,7 @@ export class Overlay {
   async openStream(peer: string, protocol: string, { signal }: { signal?: AbortSignal } = {}): Promise<Stream> {
     const bounded = withTimeout(signal, openTimeoutMs)
     try {
-      // The service can make calls while the peer still loads its roster.
+      // Wait for the overlay to start. The service can already make calls while the peer is still loading its roster.
       await unlessAborted(this.#started.promise, bounded)
       const connection = await unlessAborted(this.dialler.connect(peer), bounded)
       return await connection.newStream(protocol, { signal: bounded })
@@ -336,7 +343,7 @@ export class Overlay {
     this.#neighbours.search()
   }
 
-  /** Returns this peer in the form in which its neighbours store it. */
+  /** Returns this peer's id and addresses as an entry for its neighbours' address books. */
   self(): KnownPeer {
     return {
       peer: this.peerId,
@@ -345,10 +352,10 @@ export class Overlay {
     }
   }
 
-  /** Returns random peers whose addresses are confirmed, so that this peer can tell others about them. */
+  /** Returns random peers whose addresses are confirmed, so that this peer can share them with others. */
   knownPeers(countMax: number): readonly KnownPeer[] {
     if (!this.privacy.isPrivate()) return this.#book.sample(countMax)
-    // Otherwise all members would dial a stranger that has connected to one of them.
+    // In a private network, share only admitted peers. Otherwise all members would dial a stranger that has connected to one of them.
     return this.#book
       .sample(Infinity)
       .filter(({ peer }) => this.#isAdmitted(peer))
@@ -415,7 +422,7 @@ export class Overlay {
     const { LanDiscovery } = await import('./lan-discovery.js')
     const onAddress = (address: string): void =>
       this.learn([{ peer: peerOf(address) ?? '', addresses: [address], lastSeenMs: this.#now() }])
-    // Without an address, it neither sends nor listens.
+    // In a private network, give LAN discovery no address, so that it neither sends nor listens.
     const addresses = () => (this.privacy.isPrivate() ? [] : this.addresses())
     this.#lan = new LanDiscovery({ ...this.#init, addresses, onAddress })
   }
@@ -459,7 +466,7 @@ export class Overlay {
   }
 
   async #save(): Promise<void> {
-    // A stop before the start must not replace the stored addresses with none.
+    // If the overlay stops before it has read the address book, saving would overwrite the stored addresses with an empty list.
     if (!this.#hasReadBook) return
     try {
       await this.#init.store?.writeKnownPeers(this.#book.all())

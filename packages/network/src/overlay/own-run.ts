@@ -108,7 +108,7 @@ export class RunRecord {
     return new CallError('Copied', { message, retryAfterMs })
   }
 
-  /** Tells the operator what to do if another copy is running. */
+  /** Returns a message that tells the operator what to do, or undefined if no other copy of this peer is known. */
   problem(): string | undefined {
     return problems[this.#own.standing]
   }

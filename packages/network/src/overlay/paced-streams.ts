@@ -14,7 +14,7 @@ const readBufferBytes = 5 * 1024 * 1024
  * gossipsub's streams.
  *
  * Above the limit, the stream is paused. The sender then has to wait, and nothing is lost. Dropping messages would be unsafe: gossipsub
- * would remember the id of a dropped message, and ignore later copies from correct peers.
+ * would cache the id of a dropped message, and ignore later copies from correct peers.
  *
  * A stranger's compressed frames count with the largest size that they can have after decompression.
  */

@@ -12,18 +12,18 @@ export interface PeerDiallerInit {
   readonly connections: () => readonly Connection[]
   readonly holdsReservation: (peer: string) => boolean
   readonly outboundMax: number
-  /** Runs if a peer cannot be dialled, for another reason than before. */
+  /** Runs if a dial to a peer fails with different errors than the last time. */
   readonly onUnreachable: (peer: string) => void
 }
 
-/** An outdated address often gives no error until its timeout, so the lookup begins after this time. */
+/** The address lookup begins if the dial has not succeeded after this time. An outdated address often gives no error until its timeout. */
 const lookUpAfterMs = 1500
-/** The oldest connections lead to the peer's lasting neighbours, and carry its gossip. */
+/** This many of the oldest outbound connections are never closed as excess. They lead to the peer's long-term neighbours, and carry its gossip. */
 const keptCount = 16
 
 /** Connects to a peer by its id. */
 export class PeerDialler {
-  /** Looks a peer up, and returns whether it is connected then. Set it before the start. It must never reject. */
+  /** Looks up a peer's addresses, and returns whether the peer is connected afterwards. Set it before the overlay starts. It must never reject. */
   lookUp = (_peer: string): Promise<boolean> => Promise.resolve(false)
   readonly #init: PeerDiallerInit
 
@@ -66,12 +66,18 @@ export class PeerDialler {
     return connector.best(peer) !== undefined
   }
 
-  /** A relay cannot dial through itself. The attempt would be reported as "another identity". */
+  /**
+   * Removes the addresses that use this peer as their relay. A relay cannot dial through itself, and the attempt would fail with the
+   * misleading error "another identity".
+   */
   #withoutOwnRelay(addresses: readonly string[]): string[] {
     return addresses.filter(each => relayAddressOf(each)?.endsWith(this.#init.self) !== true)
   }
 
-  /** Outbound connections are exempt from the connection limit. Calls to many members would leave no room for any new connection. */
+  /**
+   * Closes outbound connections above `outboundMax`. The general connection limit never closes outbound ones, so calls to many members
+   * would otherwise block all new connections.
+   */
   #closeSurplus(): void {
     const { connections, outboundMax, holdsReservation } = this.#init
     const outbound = connections().filter(({ direction }) => direction === 'outbound')

@@ -3,13 +3,13 @@ import { upnpNat, type Gateway } from '@achingbrain/nat-port-mapper'
 import { messageOf } from '@instar/core'
 import { scopeOf } from '@instar/rpc'
 
-/** How often the mapping is repeated. A router forgets it at a restart, and does not report a new outer address. */
+/** How often the port mapping is renewed. A router loses the mapping when it restarts, and does not report a new external address. */
 const renewMs = 60_000
 const answerMs = 5000
 
-/** Asks the router with UPnP to forward a port to this peer, from its creation until `stop`. The router drops the mapping an hour later. */
+/** Keeps a port of the router forwarded to this peer with UPnP, from its creation until `stop`. The mapping expires at the router an hour later. */
 export class PortMapping {
-  /** The router's outer address with the forwarded port. Empty while there is no mapping. */
+  /** The router's external address with the forwarded port. Empty while there is no mapping. */
   addresses: readonly string[] = []
   /** Why the last attempt failed. */
   error: string | undefined
@@ -36,7 +36,7 @@ export class PortMapping {
         this.addresses = []
         this.error = messageOf(thrown)
       }
-      // The wait fails only at the stop.
+      // The wait rejects only after `stop`, which ends the loop.
       await wait(renewMs, undefined, { signal }).catch(() => undefined)
     }
   }
@@ -45,7 +45,7 @@ export class PortMapping {
     const local = listening.filter(each => each.startsWith('/ip4/') && scopeOf(each) === 'local')
     if (local.length === 0) throw new Error('this peer listens on no IPv4 address of a local network')
     const router = await this.#findRouter()
-    // A machine can be in several networks, such as that of its containers. Prefer the address next to the router's.
+    // A machine can be in several networks, such as that of its containers. Prefer the address in the router's subnet.
     const near = local.find(each => each.startsWith(`/ip4/${router.host.replace(/\d+$/, '')}`)) ?? local[0] ?? ''
     const [, , ip = '', , port] = near.split('/')
     const externalPort = Number(this.addresses[0]?.split('/')[4] ?? port)

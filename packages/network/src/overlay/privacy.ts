@@ -1,13 +1,13 @@
-/** Decides who may learn about the members of the network. Each protocol asks here before it sends or believes such data. */
+/** Decides which peers may receive data about the network's members. Each protocol checks it before sending or accepting such data. */
 export interface Privacy {
-  /** False until the peer has the network's first root, which says whether the network is private. */
+  /** Whether the network is private. It is false until the peer has the network's first root document, which holds that setting. */
   isPrivate(): boolean
   /**
-   * Whether a connected peer may learn about members. In an open network, all may. In a private one, only members and authors may. A
-   * newcomer that does not know the kind of its network yet accepts no peer.
+   * Whether a connected peer may receive data about members. In an open network, all peers may. In a private one, only members and authors
+   * may. A newcomer that does not yet know whether its network is private allows no peer.
    */
   mayKnow(peer: string): boolean
 }
 
-/** The rule of an open network. */
+/** The privacy rules of an open network, in which every peer may see the members. */
 export const noPrivacy: Privacy = { isPrivate: () => false, mayKnow: () => true }

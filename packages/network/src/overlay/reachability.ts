@@ -49,7 +49,7 @@ export class Reachability {
       init.relay === false ? undefined : new Relay({ ...init, limits, addresses: () => this.#relayAddresses() })
   }
 
-  /** Call it when the node listens. */
+  /** Starts the relay and the UPnP port mapping, if they are enabled. Call it once the libp2p node is listening. */
   async start(): Promise<void> {
     const { node, upnp } = this.#init
     this.#update()
@@ -71,12 +71,12 @@ export class Reachability {
     return this.#init.node.status === 'stopped' ? [] : this.#addresses
   }
 
-  /** Whether this peer has a place at the other peer's relay, or the other way round. */
+  /** Whether this peer holds a relay reservation at the other peer, or the other way round. */
   holdsReservation(peer: string): boolean {
     return this.reservations.has(peer) || this.#relay?.has(peer) === true
   }
 
-  /** Undefined if only programs on this machine can reach the peer. */
+  /** Returns how other machines reach this peer. Undefined if only programs on this machine can reach it. */
   reach(): Reach | undefined {
     if (this.#mapping === undefined && this.#addresses.every(each => scopeOf(each) === 'loopback')) return undefined
     const relays = [...new Set(this.reservations.relayAddresses().flatMap(address => peerOf(address) ?? []))]
@@ -85,7 +85,10 @@ export class Reachability {
     return { direct: [...this.#direct], isConfirmed: this.#isConfirmed, relays, ...optional }
   }
 
-  /** Call it every few seconds. The system does not report a changed interface address. */
+  /**
+   * Refreshes this peer's addresses and relay reservations. Call it every few seconds, because the operating system does not report a
+   * changed interface address.
+   */
   maintain(): void {
     this.#update()
     this.reservations.maintain()
@@ -114,7 +117,10 @@ export class Reachability {
     onAddresses()
   }
 
-  /** A public address alone proves nothing, because home routers block IPv6 connections too. The operator's `--announce` is believed. */
+  /**
+   * Returns the addresses at which this peer offers to relay: none until an inbound connection has confirmed them, or the operator has set
+   * `--announce`. A public address alone is not enough, because home routers also block inbound IPv6.
+   */
   #relayAddresses(): readonly string[] {
     return this.#isConfirmed || (this.#init.announce ?? []).length > 0 ? this.#direct : []
   }
@@ -126,7 +132,7 @@ export class Reachability {
   }
 }
 
-/** The part of an address that all machines of one home share: the whole IPv4 address, or the first 64 bits of an IPv6 address. */
+/** Returns the part of an address that all machines in one home network share: the whole IPv4 address, or the first 64 bits of an IPv6 address. */
 function networkOf(address: string): string {
   const bytesWithCode = address.startsWith('/ip6/') ? 9 : 5
   return multiaddr(address).bytes.subarray(0, bytesWithCode).join()

@@ -4,7 +4,7 @@ type RefusalKind = 'connection' | 'gossip' | 'sync' | 'bundle' | 'call'
 
 export interface Refusal {
   readonly kind: RefusalKind
-  /** The code of the refusal, or another fixed word. The metrics use it as a label. */
+  /** The error code of the rejection, or another fixed word. The metrics use it as a label. */
   readonly reason: string
   readonly count: number
 }
@@ -26,8 +26,8 @@ export interface RefusalsInit {
 }
 
 /**
- * Counts refused input since the start, by kind and reason. For each reason, logs at most one line in ten seconds, so that an attack cannot
- * fill the log.
+ * Counts the connections, messages and calls that this peer has refused since startup, by kind and reason. For each reason, it logs at most
+ * one line in ten seconds, so that an attack cannot fill the log.
  */
 export class Refusals {
   readonly #init: RefusalsInit
@@ -39,7 +39,7 @@ export class Refusals {
     this.#now = init.now ?? Date.now
   }
 
-  /** @param peer - the sender's id, if the sender has proved it */
+  /** Counts one rejection. @param peer - the sender's id, if the sender is authenticated */
   count(kind: RefusalKind, reason: string, peer?: string, detail?: string): void {
     if (peer !== undefined) this.#init.onRefused?.(kind, reason, peer, detail ?? '')
     const entry = this.#entryOf(kind, reason)

@@ -33,7 +33,7 @@ export function encodeMessage(message: Message): Uint8Array {
   return out.finish()
 }
 
-/** Missing bytes give an empty message. @throws Error if the bytes are no message of this protocol */
+/** Decodes a circuit relay message. Without bytes, it returns an empty message. @throws Error if the bytes are not a message of this protocol */
 export function decodeMessage(bytes: Uint8Array = new Uint8Array()): Message {
   const message: Array<Message[number]> = []
   for (const input = reader(bytes); input.pos < input.len;) {
@@ -67,7 +67,7 @@ export async function receive(stream: Stream): Promise<Message> {
   return decodeMessage(bytes.subarray())
 }
 
-/** Sends a message on a new stream, and waits for the answer. The caller must close the stream. */
+/** Sends a message on a new stream, and waits for the response. The caller must close the stream. */
 export async function ask(connection: Connection, protocol: string, message: Message) {
   const stream = await connection.newStream(protocol, { signal: AbortSignal.timeout(answerMs) })
   try {

@@ -1,5 +1,6 @@
-// The relay of a publicly reachable peer. A member that others cannot dial reserves a place here, and keeps its connection open. Any
-// program can then connect to that member through this peer. Both ends encrypt, so the relay cannot read or change what it forwards.
+// The relay of a publicly reachable peer. A member that others cannot dial makes a relay reservation here, and keeps its connection open.
+// Any program can then connect to that member through this peer. The connection is encrypted end to end, so the relay cannot read or change
+// what it forwards.
 //
 // The protocol is libp2p's circuit relay v2. The library's own server is made for short connections: it has no backpressure and no rate
 // limit, and its reservations outlast their connections.
@@ -35,7 +36,7 @@ export interface RelayInit {
   readonly now: () => number
 }
 
-/** How much a peer relays now. `bytes` counts since its start. */
+/** The current load of a peer's relay. `bytes` is the total that it has forwarded since startup. */
 export interface RelayLoad {
   readonly members: number
   readonly connections: number
@@ -46,14 +47,17 @@ export interface RelayLoad {
 interface Circuit {
   readonly stream: Stream
   readonly target: Connection
-  /** The machine that opened the circuit, unless a member opened it. */
+  /** The IP address from which a stranger opened the circuit. Undefined if a member opened it. */
   readonly stranger: string | undefined
 }
 
-/** The most bytes that one end can send ahead of the other. It allows 5 MB/s at a round-trip time of 100 ms. */
+/** The flow-control window of a relayed stream. It allows 5 MB/s at a round-trip time of 100 ms. */
 const windowBytesMax = 512 * 1024
 const unreadBytesMax = 4096
-/** The protocol demands an expiry. Here, a reservation lasts as long as its connection. */
+/**
+ * The lifetime that the relay reports for a reservation, because the protocol requires one. In fact, a reservation lasts as long as its
+ * connection.
+ */
 const promisedSeconds = 3600
 
 /** Forwards connections to the members that have a reservation. */
@@ -80,7 +84,7 @@ export class Relay {
 
   /** Handles a stream of the `hop` protocol. @throws Error if the request is malformed or late */
   async serve(stream: Stream, connection: Connection): Promise<void> {
-    // Until a circuit exists, the other end has nothing to send but its request.
+    // Keep the read buffer small: until a circuit exists, the other end should send only its request.
     stream.maxReadBufferLength = unreadBytesMax
     const request = await receive(stream)
     if (!connection.direct) answer(stream, statuses.refused)
@@ -94,10 +98,10 @@ export class Relay {
     await stream.close()
   }
 
-  /** Frees the places of peers that have left or are no longer admitted. */
+  /** Removes the relay reservations of peers that have disconnected or are no longer admitted. */
   sweep(): void {
     for (const [peer, connection] of this.#reservations) {
-      // The end of the connection tells the peer that it has lost its place.
+      // Closing the connection notifies the peer that its relay reservation is revoked.
       if (!this.#init.isAdmitted(peer)) connection.abort(new Error('the peer is no longer admitted'))
       if (connection.status !== 'open') this.#reservations.delete(peer)
     }
@@ -125,7 +129,7 @@ export class Relay {
     answer(stream, statuses.ok, [[fields.hop.reservation, reservation]])
   }
 
-  /** Connects a stream to a member, and returns the status. The caller answers any status other than `ok`. */
+  /** Connects a stream to a member, and returns the status. The caller sends the response for any status other than `ok`. */
   async #connect(stream: Stream, { remotePeer, remoteAddr }: Connection, member: string): Promise<number> {
     const target = this.#reservations.get(member)
     if (target?.status !== 'open' || stream.status !== 'open') return statuses.noReservation
@@ -155,7 +159,10 @@ export class Relay {
     return statuses.ok
   }
 
-  /** Clients and other strangers get half of each limit, so that members always find room. One machine gets half of that share. */
+  /**
+   * Whether the limits allow one more circuit. Clients and other strangers may use half of each limit, so that capacity remains for
+   * members. One machine may use half of that share.
+   */
   #hasRoomFor({ target, stranger }: Circuit): boolean {
     const fits = (circuits: readonly Circuit[], limit: number): boolean => {
       const strangers = circuits.filter(each => each.stranger !== undefined)
@@ -179,7 +186,7 @@ export class Relay {
   }
 }
 
-/** One of the two streams of a circuit. It is read only while the other stream takes bytes and the rate limit allows it. */
+/** One of the two streams of a circuit. It is read only while the other stream accepts bytes and the rate limit allows it. */
 class CircuitEnd {
   readonly #transport: FrameTransport
   readonly #spend: (bytes: number) => number

@@ -7,9 +7,12 @@ import { peerOf } from './address-book.js'
 import { ask, bytesOf, decodeMessage, fields, has, statuses, types } from './relay-messages.js'
 
 const relaysWanted = 2
-/** Enough for IPv4 and IPv6. */
+/** The maximum number of addresses stored for one relay, which is enough for IPv4 and IPv6. */
 const addressesPerRelayMax = 2
-/** When to ask a neighbour again. A relay soon learns that a new peer is admitted, but a peer that is no relay rarely becomes one. */
+/**
+ * The delay before requesting a reservation from the same neighbour again. It is short if the relay does not know yet that this peer is
+ * admitted. It is long if the neighbour is full or is no relay.
+ */
 const retryMs = { soon: 1500, late: 60_000, full: 60_000 }
 
 export interface ReservationsInit {
@@ -20,8 +23,9 @@ export interface ReservationsInit {
 }
 
 /**
- * Keeps places at two relays, through which others can reach this peer. Every peer does so, because it cannot know which machines a
- * firewall keeps from dialling it. libp2p's own search would also take strangers as relays, and never asks again after a refusal.
+ * Holds reservations at two relays, through which others can reach this peer. Every peer does so, because it cannot know whether a firewall
+ * blocks some machines from dialling it. libp2p's own relay discovery would also use strangers as relays, and never retries after a
+ * rejection.
  */
 export class Reservations {
   readonly #init: ReservationsInit
@@ -52,7 +56,7 @@ export class Reservations {
     return this.relayAddresses().length === 0 && performance.now() < this.#fullAtMs + 2 * retryMs.full
   }
 
-  /** Asks neighbours for a place if this peer has too few. */
+  /** Requests relay reservations from neighbours if this peer has too few. */
   maintain(): void {
     if (!this.wantsMore()) return
     for (const connection of this.#init.candidates()) {
@@ -86,7 +90,7 @@ export class Reservations {
   }
 }
 
-/** Asks for a place. Returns the relay's addresses, or when to ask again. */
+/** Requests a relay reservation. Returns the relay's addresses, or after a rejection the key of the retry delay in `retryMs`. */
 async function request(connection: Connection): Promise<readonly string[] | keyof typeof retryMs> {
   const { stream, answer } = await ask(connection, relayProtocols.hop, [[fields.hop.type, types.hop.reserve]])
   await stream.close()

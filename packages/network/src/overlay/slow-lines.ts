@@ -1,6 +1,6 @@
-// All streams of a connection share one queue, in the kernel and in routers. A megabyte in that queue delays every call by 30 s on a line
-// of 256 kbit/s. So a sender of bulk data sends one portion, and then waits for a round trip on the same connection. The answer proves
-// that the portion has arrived. The size of the portions adapts, so that each takes one or two seconds.
+// Keeps large transfers from delaying calls on a slow link. All streams of a connection share one queue, in the kernel and in routers. A
+// megabyte in that queue delays every call by 30 s at 256 kbit/s. So a sender of bulk data sends one portion, and then pings over the same
+// connection. The response proves that the portion has arrived. The size of the portions adapts, so that each takes one or two seconds.
 
 import { Libp2pTransport, roundTrip, type TransportEvents } from '@instar/rpc'
 import type { Connection, Stream, StreamMessageEvent } from '@libp2p/interface'
@@ -9,7 +9,7 @@ const portionMs = 1000
 const portionBytes = { min: 4 * 1024, first: 32 * 1024, max: 16 * 1024 * 1024 }
 const roundTripMsMax = 60_000
 
-/** An operator's limit on the rate of several transfers together. */
+/** Enforces an operator's bandwidth limit, which several transfers share. */
 export class RateLimit {
   readonly bytesPerMs: number
   #freeAtMs = 0
@@ -18,7 +18,10 @@ export class RateLimit {
     this.bytesPerMs = mbits * 125
   }
 
-  /** Books bytes, and returns how many milliseconds they must wait for those booked earlier. A negative number corrects a booking. */
+  /**
+   * Reserves bandwidth for these bytes, and returns how many milliseconds they must wait for earlier reservations. A negative `bytes`
+   * refunds part of an earlier reservation.
+   */
   reserve(bytes: number): number {
     const nowMs = performance.now()
     const waitMs = Math.max(0, this.#freeAtMs - nowMs)
@@ -27,10 +30,10 @@ export class RateLimit {
   }
 }
 
-/** Under a rate limit, the streams take turns of this length. */
+/** Under a bandwidth limit, each stream gets its bandwidth in time slices of this length, in round-robin order. */
 const turnMs = 50
 
-/** A transport for large transfers that leaves room for the other streams of its connection. The receiver needs nothing special. */
+/** A transport that paces large transfers, so that they do not starve the other streams of its connection. The receiver needs no special support. */
 export class BulkTransport extends Libp2pTransport {
   readonly #connection: Connection
   readonly #queue: Uint8Array[] = []
@@ -43,7 +46,7 @@ export class BulkTransport extends Libp2pTransport {
   /** The bytes that the rate limit has granted, and that are not sent yet. */
   #granted = 0
   #turn: NodeJS.Timeout | undefined
-  /** The shortest round trip so far. Smaller portions would not shorten it. */
+  /** The shortest round-trip time so far, which estimates the link's base latency. Smaller portions would not reduce it. */
   #delayMs = portionMs
 
   constructor(stream: Stream, connection: Connection, rate?: RateLimit) {
@@ -77,7 +80,7 @@ export class BulkTransport extends Libp2pTransport {
     return super.close()
   }
 
-  /** Sends as much as the portion allows. Returns whether the transport takes more. */
+  /** Sends queued bytes up to the end of the current portion. Returns whether the transport accepts more. */
   #flush(): boolean {
     while (this.#left > 0 && !this.#isStreamFull) {
       const [piece] = this.#queue
@@ -94,7 +97,7 @@ export class BulkTransport extends Libp2pTransport {
     return false
   }
 
-  /** Returns whether bytes are granted now. If not, sending continues when they are. */
+  /** Requests bandwidth from the rate limit, and returns whether bytes may be sent now. If not, sending resumes once the limit grants them. */
   #askForTurn(wanted: number): boolean {
     if (this.#rate === undefined) this.#granted = Infinity
     else if (this.#turn === undefined) {
@@ -123,8 +126,8 @@ export class BulkTransport extends Libp2pTransport {
 const progressBytesMin = 8 * 1024
 
 /**
- * Runs an operation that waits for bytes of a stream. Its signal aborts after a period in which almost nothing has arrived. A fixed time
- * limit would fail on a slow line. The stream must have its reader already, because buffered bytes go to the first listener.
+ * Runs an operation that reads from a stream, and aborts its signal after a period in which almost no bytes have arrived. A fixed timeout
+ * would fail on a slow link. The stream must already have its reader, because buffered bytes go to the first listener.
  */
 export async function whileProgressing<T>(
   stream: Stream,

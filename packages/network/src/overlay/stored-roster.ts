@@ -19,8 +19,8 @@ interface RestoredAnnouncement extends StoredAnnouncement {
 }
 
 /**
- * Judges each stored announcement by the current trust documents, and passes it to `restore`. It marks the records whose certificates it
- * has had to verify, so nothing else may write announcements meanwhile.
+ * Evaluates the admission of each stored announcement against the current trust documents, and passes it to `restore`. It rewrites the
+ * records whose certificates it had to verify, so nothing else may write announcements meanwhile.
  */
 export async function loadStoredRoster(
   { store, judge, log, signal }: StoredRosterInit,
@@ -39,11 +39,11 @@ export async function loadStoredRoster(
     })
     if (changed.length > 0) marked.push(changed)
   }
-  // A failed write makes the store reopen its database, which would end the iteration. So the writes come last.
+  // Write only after the iteration. A failed write makes the store reopen its database, which would end the iteration.
   try {
     for (const records of marked) await store.writeAnnouncements(records)
   } catch (thrown) {
-    // The next start verifies these certificates again.
+    // A failed write is harmless: the next start only verifies these certificates again.
     log.warn({ cause: messageOf(thrown) }, 'could not store which certificates are verified')
   }
 }

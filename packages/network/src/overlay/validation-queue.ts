@@ -16,12 +16,12 @@ interface OfPeer {
   readonly waiting: Waiting[]
 }
 
-/** The event loop serves calls after this many validations, which take a few milliseconds. */
+/** The queue yields to the event loop after starting this many validations, which take a few milliseconds. So the peer keeps serving calls. */
 const begunPerTickMax = 8
 
 /**
- * Limits how many gossip messages are validated concurrently, per neighbour and in total. Neighbours take turns, so a flood delays only the
- * sender's own messages. Each neighbour's queue is limited in length and in bytes.
+ * Limits how many gossip messages are validated concurrently, per neighbour and in total. Neighbours are served round-robin, so a flood
+ * delays only the sender's own messages. Each neighbour's queue is limited in length and in bytes.
  */
 export class ValidationQueue {
   readonly #limits: Limits
@@ -33,7 +33,7 @@ export class ValidationQueue {
     this.#limits = limits
   }
 
-  /** Runs `work` when it is the neighbour's turn. @returns undefined, without waiting, if the neighbour's queue is full */
+  /** Queues `work` in the neighbour's queue, and resolves with its result. @returns undefined, without waiting, if that queue is full */
   judge<T>(peer: string, bytes: number, work: () => Promise<T>): Promise<T> | undefined {
     const ofPeer = this.#peers.get(peer) ?? { running: 0, bytes: 0, waiting: [] }
     const { waitingPerPeerMax, waitingBytesPerPeerMax } = this.#limits

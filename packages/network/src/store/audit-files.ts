@@ -9,7 +9,7 @@ export interface AuditFile {
   readonly firstSeq: number
 }
 
-/** The contents of one file. */
+/** The parsed lines of one audit log file, and any damage found in it. */
 export interface AuditFileContents {
   readonly last: AuditLine | undefined
   readonly lines: readonly AuditLine[]
@@ -29,7 +29,7 @@ export function auditFileName(firstSeq: number): string {
   return `${String(firstSeq).padStart(12, '0')}.jsonl`
 }
 
-/** Returns the files of a log, oldest first. Empty if the directory does not exist. */
+/** Returns the files of an audit log, oldest first. Empty if the directory does not exist. */
 export async function auditFiles(directory: string): Promise<readonly AuditFile[]> {
   const names = (await readdir(directory).catch(unlessMissing)) ?? []
   return names

@@ -51,7 +51,7 @@ export interface AuditEntry {
   readonly [field: string]: Json
 }
 
-/** The number and hash of the newest line. The hash covers all lines before it. */
+/** The sequence number and hash of the audit log's newest line. The hash covers all lines before it. */
 export interface AuditHead {
   readonly seq: number
   readonly hash: string
@@ -68,7 +68,7 @@ const lineBytesMax = 16 * 1024
 const ending = /^,"hash":"([0-9a-f]{64})"\}$/
 const endingLength = ',"hash":""}'.length + 64
 
-/** Encodes a line, including its line break. */
+/** Encodes one line of the audit log, including its line break. `before` is the hash of the previous line. */
 export function encodeLine(before: string, seq: number, at: string, entry: AuditEntry): { text: string; hash: string } {
   invariant(!['seq', 'at', 'hash'].some(name => name in entry), 'an entry has no field named seq, at or hash')
   // Escape control characters. People read this file in a terminal, and it contains text from other peers.
@@ -80,7 +80,7 @@ export function encodeLine(before: string, seq: number, at: string, entry: Audit
 }
 
 /**
- * Reads a line, and checks that it follows the previous line.
+ * Parses one line of the audit log, and checks that it follows the previous line.
  *
  * @param before - the previous line, or only its hash if the rest is unknown
  * @param bytes - the line without its line break

@@ -73,7 +73,7 @@ function damaged(head: AuditHead, what: string, text: string): Pick<Found, 'head
 const fileBytesDefault = 4 * 1024 * 1024
 const detailMax = 300
 
-/** The permanent record of the documents that this peer trusted, refused and signed, and of halts and forks (R19, R20). */
+/** The permanent record of the documents that this peer trusted, rejected and signed, and of halts and forks (R19, R20). */
 export class AuditLog {
   readonly #init: AuditLogInit
   /**
@@ -146,10 +146,10 @@ export class AuditLog {
     })
   }
 
-  /** Records the refusal of a document that can never become valid. Refusals above the rate limit are only counted. Never throws. */
+  /** Logs the rejection of a document that can never become valid. Rejections above the rate limit are only counted. Never throws. */
   refused(from: string, code: string, detail: string): void {
     const entries = this.#refusals.note(from, code, detail.slice(0, detailMax))
-    // Ignore errors. If the disk is full, the log lacks this refusal, but the document stays refused.
+    // Ignore errors. If the disk is full, the log lacks this entry, but the document is still rejected.
     if (entries.length > 0) this.append(...entries).catch(() => undefined)
   }
 

@@ -1,17 +1,20 @@
 import { TokenBucket, setNewest } from '@instar/core'
 import type { AuditEntry } from './audit-line.js'
 
-/** Refusals are rate-limited to a burst of 16 lines, then one line every 5 minutes. A constant attack adds only about 40 MB a year. */
+/**
+ * Logging of rejected documents is rate-limited to a burst of 16 lines, then one line every 5 minutes. A constant attack adds only about 40
+ * MB a year.
+ */
 const burst = 16
 const refillMs = 5 * 60_000
-/** Within this interval, identical refusals (same sender, same reason) are logged only once. */
+/** Within this interval, identical rejections (same sender, same reason) are logged only once. */
 const repeatMs = 3_600_000
 const keysMax = 256
 const codesMax = 16
 
 /**
- * Rate-limits refusals in the audit log: the first few get a line each, and the rest are only counted. The limit stops an attacker from
- * filling the disk or burying other entries with millions of invalid documents.
+ * Rate-limits the audit log's entries about rejected documents: the first few get a line each, and the rest are only counted. The limit
+ * stops an attacker from filling the disk or burying other entries with millions of invalid documents.
  */
 export class Refusals {
   readonly #now: () => number
@@ -26,8 +29,8 @@ export class Refusals {
   }
 
   /**
-   * Returns the log entries for a refusal, plus a count of any refusals suppressed before it. Empty if the rate limit suppresses this
-   * refusal too.
+   * Returns the log entries for a rejected document, plus a count of any rejections suppressed before it. Empty if the rate limit
+   * suppresses this rejection too.
    */
   note(from: string, code: string, detail: string): readonly AuditEntry[] {
     const nowMs = this.#now()
@@ -41,7 +44,7 @@ export class Refusals {
     return [...this.counted(), { event: 'refused', from, code, detail }]
   }
 
-  /** Returns an entry that says how many refusals were suppressed since the last report. Empty if no refusal was suppressed. */
+  /** Returns an entry with the number of rejections suppressed since the last report, and resets that count. Empty if none was suppressed. */
   counted(): readonly AuditEntry[] {
     if (this.#uncounted === 0) return []
     const entry: AuditEntry = { event: 'refusedMore', count: this.#uncounted, codes: Object.fromEntries(this.#codes) }

@@ -45,7 +45,7 @@ async function storedHead(path: string): Promise<AuditHead | undefined> {
   return closing(store, () => store.readAuditHead())
 }
 
-/** The result of checking a log. */
+/** The result of verifying an audit log. */
 interface AuditCheck {
   readonly files: number
   readonly lines: number

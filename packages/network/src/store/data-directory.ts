@@ -52,7 +52,8 @@ export async function openDataDirectory(
 ): Promise<DataDirectory> {
   const paths = dataPaths(root)
   await onDisk(root, () => makeDirectory(root))
-  // The peer's user can delete the key, and the settings can name a command.
+  // Refuse to run as root in another user's directory. Check the owner of both files, because that user could delete the key and leave a
+  // command in the settings, which root would then run.
   for (const owned of [paths.identityKey, paths.config]) assertNotRootIn(root, owned)
   await assertKnownFormat(root)
   await assertNotRestoring(root)
@@ -81,14 +82,15 @@ export async function openDataDirectory(
 }
 
 /**
- * Returns the trust documents of a stopped peer, unverified. Unlike {@link openDataDirectory}, it counts no start and marks no release.
+ * Returns the trust documents of a stopped peer, unverified. Unlike {@link openDataDirectory}, it does not increment the boot epoch, and
+ * does not record this release of Instar in the directory.
  *
  * @throws InstarError like {@link openDataDirectory}
  */
 export async function loadTrustDocuments(root: string): Promise<Uint8Array[]> {
   const paths = dataPaths(root)
   if (!(await isThere(paths.store))) return []
-  // The database creates files even for a read.
+  // Refuse to run as root in another user's directory, because the database creates files even for a read.
   assertNotRootIn(root, paths.store)
   await assertKnownFormat(root)
   await assertNotRestoring(root)
@@ -96,7 +98,11 @@ export async function loadTrustDocuments(root: string): Promise<Uint8Array[]> {
   return stored?.documents.map(each => each.bytes) ?? []
 }
 
-/** @throws InstarError DataDirectoryDamaged if a restore has replaced only some of the files */
+/**
+ * Refuses a data directory into which a backup is only partly restored.
+ *
+ * @throws InstarError DataDirectoryDamaged if a restore has replaced only some of the files
+ */
 export async function assertNotRestoring(root: string): Promise<void> {
   if (!(await isThere(dataPaths(root).restoring))) return
   throw new InstarError(

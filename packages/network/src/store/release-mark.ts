@@ -1,20 +1,25 @@
-// A data directory names the newest release of Instar that has used it. An older release can then tell newer data from damage (§16).
+// A marker file in the data directory records the newest release of Instar that has used it. An older release can then distinguish data in
+// a newer format from damaged data (§16).
 
 import { readFile } from 'node:fs/promises'
 import { InstarError, instarVersion, isNewerInstar, type ErrorCode } from '@instar/core'
 import { dataPaths, isThere, onDisk, replaceFile } from '@instar/disk'
 import * as z from 'zod'
 
-/** Raise this number if an older release would misread the directory. Write the new format only after `markRelease` has recorded it. */
+/**
+ * The format number of the data directory. Raise it if an older release would misread the directory. Write data in the new format only
+ * after `markRelease` has recorded the number.
+ */
 const format = 3
 
-/** The oldest format that this release reads. It must not be above the format of the series before this one. */
+/** The oldest directory format that this release reads. It must not exceed the format of the previous release series. */
 const formatMin = 3
 
 const markSchema = z.object({ format: z.int(), instar: z.string() })
 
 /**
- * Refuses a directory that this release must not open. Changes nothing. `name` stands for it in the message.
+ * Refuses a data directory whose format is too new or too old for this release. Changes nothing. `name` is the directory's name in the
+ * error message.
  *
  * @throws InstarError OtherRelease, DataDirectoryDamaged
  */
@@ -36,11 +41,14 @@ export async function assertKnownFormat(root: string, name = root): Promise<void
   )
 }
 
-/** Records that this release uses the directory, unless a newer one has. The caller must hold the directory's lock. */
+/**
+ * Records in the data directory that this release of Instar uses it, unless a newer release already has. The caller must hold the
+ * directory's lock.
+ */
 export async function markRelease(root: string): Promise<void> {
   const { instar = '' } = (await markOf(root)) ?? {}
   if (instar === instarVersion || isNewerInstar(instar)) return
-  // The previous release must be able to return until the candidate is committed.
+  // Keep the old marker while an update of Instar is on trial, so that a rollback to the previous release stays possible.
   if (await isThere(dataPaths(root).candidate)) return
   const path = dataPaths(root).release
   const bytes = Buffer.from(`${JSON.stringify({ format, instar: instarVersion })}\n`)
@@ -54,7 +62,10 @@ const unreadable: ReadonlySet<ErrorCode> = new Set([
   'StateDamaged'
 ])
 
-/** Returns the error to report for a failed start. If a newer release has used the directory, an update comes before any repair. */
+/**
+ * Returns the error to report for a failed start. If the data is unreadable and a newer release has used the directory, the error advises
+ * updating Instar before any repair.
+ */
 export async function toStartError(root: string, thrown: unknown): Promise<unknown> {
   if (!(thrown instanceof InstarError) || !unreadable.has(thrown.code)) return thrown
   const { instar = '' } = (await markOf(root)) ?? {}
@@ -71,7 +82,7 @@ async function markOf(root: string): Promise<z.infer<typeof markSchema> | undefi
   try {
     return markSchema.parse(JSON.parse(await readFile(dataPaths(root).release, 'utf8')))
   } catch {
-    // A new directory has no mark, and the next start replaces a damaged one.
+    // A new directory has no marker file, and the next start replaces a damaged marker file.
     return undefined
   }
 }

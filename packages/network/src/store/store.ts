@@ -35,7 +35,7 @@ export interface StoredAnnouncement {
   readonly chainId: string
   /** When the announcement arrived, by the clock of this peer (§13). */
   readonly receivedAtMs: number
-  /** Since when the peer has been silent. Absent if it was live. */
+  /** The time since which the announcing peer has been silent. Absent if that peer was live. */
   readonly silentSinceMs?: number
   /** The fingerprint of the admission keys under which this peer has verified the envelope's certificate. Instar 0.4.0 ignores it. */
   readonly verifiedUnder?: string
@@ -50,14 +50,17 @@ export interface KnownPeer {
 type TrustedSet = Omit<StoredTrust, 'documents'> & { readonly documents: readonly string[] }
 
 const trustedSetKey = 'set'
-/** Pages have their own list, because Instar 0.4.0 does not start if the trusted set has a document that it cannot read (§16). */
+/**
+ * The key of a separate list for the pages of the admission document. Instar 0.4.0 does not start if the main list of trust documents has a
+ * document that it cannot read (§16).
+ */
 const pagesKey = 'pages'
 const knownPeersKey = 'all'
 const auditHeadKey = 'audit-head'
 
 type Table = 'trust' | 'announcements' | 'values' | 'peers'
 
-/** Returns the key in the database. Each table is a sublevel of `level`. */
+/** Returns the full database key for a key in a table. Each table is a sublevel of the `level` database. */
 const keyIn = (table: Table, key: string): string => `!${table}!${key}`
 
 const announcementRange = { gt: keyIn('announcements', ''), lt: keyIn('announcements', '\u{10ffff}') }
@@ -128,14 +131,14 @@ export class Store {
     return set
   }
 
-  /** Returns all stored announcements at once. */
+  /** Returns all stored announcements in one array. */
   async readAnnouncements(): Promise<readonly StoredAnnouncement[]> {
     const read: StoredAnnouncement[] = []
     for await (const slice of this.announcementSlices()) read.push(...slice)
     return read
   }
 
-  /** Yields the stored announcements, and lets other work run between slices. Skips damaged records, because a sync brings them again. */
+  /** Yields the stored announcements, and lets other work run between slices. Skips damaged records, because a later sync fetches them again. */
   async *announcementSlices(): AsyncGenerator<readonly StoredAnnouncement[]> {
     const iterator = this.#db.reader.iterator({ ...announcementRange, highWaterMarkBytes: 256 * 1024 })
     try {
@@ -201,7 +204,7 @@ export class Store {
     await this.#put('values', auditHeadKey, encodeRecord(auditHeadKey, { seq, hash }, new Uint8Array()), false)
   }
 
-  /** Resolves when the value is on disk. */
+  /** Stores a value under a key, and resolves when the value is on disk. */
   async writeValue(key: string, value: Uint8Array): Promise<void> {
     await this.#put('values', key, encodeRecord(key, {}, value), true)
   }

@@ -1,10 +1,10 @@
 import pLimit from 'p-limit'
 
 const pauseMs = 100
-/** A batch is encoded without a break, so its size limits how long calls wait. */
+/** Encoding a batch blocks the event loop, so the batch size limits how long calls are delayed. */
 const batchKeysMax = 256
 
-/** Collects the keys of changed records, and writes them in batches. A change after a quiet time is written at once. */
+/** Collects the keys of changed records, and writes them in batches. The first change after an idle period is written immediately. */
 export class WriteBehind {
   readonly #write: (keys: readonly string[]) => Promise<void>
   readonly #keys = new Set<string>()

@@ -3,11 +3,14 @@ import type { KnownPeer } from '../store/store.js'
 
 const rememberedMax = 2000
 
-/** Remembers which addresses each neighbour has sent or received, so that a sync does not repeat them. */
+/** Tracks which addresses each neighbour has sent or received, so that a sync does not repeat them. */
 export class AddressNews {
   readonly #shared = new Map<string, Set<number>>()
 
-  /** Selects the peers whose addresses the neighbour lacks. The first peer is always included, which in time repairs any loss. */
+  /**
+   * Selects the peers whose addresses the neighbour lacks, and marks them as shared. The first peer of the list is always included, so that
+   * lost addresses are eventually sent again.
+   */
   take(neighbour: string, peers: readonly KnownPeer[], countMax: number): readonly KnownPeer[] {
     const shared = this.#shared.get(neighbour)
     const news = peers.filter((each, i) => i === 0 || shared?.has(hashOf(each)) !== true).slice(0, countMax)
@@ -22,7 +25,7 @@ export class AddressNews {
     this.#shared.set(neighbour, shared)
   }
 
-  /** Call it when an exchange has failed, or the neighbour has disconnected. */
+  /** Clears the record of the addresses shared with a neighbour. Call it when an exchange has failed, or the neighbour has disconnected. */
   forget(neighbour: string): void {
     this.#shared.delete(neighbour)
   }

@@ -16,10 +16,11 @@ export interface CatchUpInit {
 }
 
 /**
- * Fetches missing trust documents from all neighbours at the same time, and waits for all of them. The result leaves out the strangers
- * of a private network, because a command would wait in vain until they have a document.
+ * Fetches missing trust documents from all neighbours in parallel, and waits for all of them. In a private network, the result omits
+ * strangers: they do not get most documents, so a command that waited for them would wait in vain.
  *
- * @param patienceMs how long to wait for a neighbour. A frozen one must not keep a halt from being published. Its exchange goes on
+ * @param timeoutMs how long to wait for each neighbour, so that a frozen neighbour cannot block the publishing of a halt. The exchange
+ *   continues after the timeout
  */
 export async function catchUp(
   { overlay, sync }: CatchUpInit,

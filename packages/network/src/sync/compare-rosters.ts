@@ -6,11 +6,12 @@ import { knownStampsMax, pageBytesMax, reportsMax, type Compare, type Difference
 
 type Heard = ReturnType<Announcements['passedOn']>[number]
 
+/** Returns the tuple that stands for an announcement when two rosters are compared. */
 export function stampOf({ statement: { peer, epoch, seq }, silentMs }: Pick<Heard, 'statement' | 'silentMs'>): Stamp {
   return [peer, epoch, seq, silentMs === 0]
 }
 
-/** Returns the stamps on which two members should agree: those of all admitted peers, including this one. */
+/** Returns the stamps that two members compare in a sync: one for the announcement of each admitted peer, including this peer. */
 export function stampsOf(announcements: Announcements): Stamp[] {
   return listOwnStamp(announcements).concat(announcements.passedOn().map(stampOf))
 }
@@ -21,24 +22,24 @@ function listOwnStamp(announcements: Announcements): Stamp[] {
   return statement === undefined ? [] : [stampOf({ statement, silentMs: 0 })]
 }
 
-/** A request, and the share of all buckets that it covers. Buckets that were found equal count as covered. */
+/** A `compare` request, and the fraction of all roster buckets that it covers. Buckets whose hashes are already equal count as covered. */
 interface Comparison {
   readonly request: Compare
   readonly share: number
 }
 
-/** Returns the request for the buckets in which a neighbour's digest differs, or undefined if there are none. */
+/** Builds a request for the roster buckets whose hashes differ from a neighbour's digest. Returns undefined if no bucket differs. */
 export function requestFor(announcements: Announcements, digest: readonly string[]): Comparison | undefined {
   const bucketCount = digest.length
   if (bucketCount === 0) return undefined
   const heard = announcements.heard()
   const own = Map.groupBy(listOwnStamp(announcements), ([peer]) => bucketOf(peer, bucketCount))
-  // List the peers that only the neighbour admits too, or it would send them each time.
+  // Also list the peers that only the neighbour considers admitted. Otherwise the neighbour would send their announcements in every exchange.
   const byBucket = Map.groupBy(heard.filter(isNoStranger), ({ statement }) => bucketOf(statement.peer, bucketCount))
-  // Unheard peers of the ticket come first, so that other peers cannot crowd them out of the answer.
+  // First list the ticket's peers whose announcements are still missing, so that other peers cannot crowd them out of the response.
   const unheard = [...announcements.namedPeers].filter(peer => announcements.heardOf(peer) === undefined)
   const known = unheard.map((peer): Stamp => [peer, 0, 0, false])
-  // If not all stamps fit, the next exchanges compare other buckets.
+  // Shuffle the buckets. If not all stamps fit into one request, later exchanges then compare other buckets.
   const order = [...digest.keys()]
   shuffle(order)
   const buckets: number[] = []
@@ -60,7 +61,7 @@ export function requestFor(announcements: Announcements, digest: readonly string
   }
 }
 
-/** Returns a request for no bucket. Its response has only the failure reports that this peer lacks. */
+/** Builds a `compare` request that names no bucket, so that the response has only the failure reports that this peer lacks. */
 export function requestReports(announcements: Announcements, heard: readonly Heard[] = announcements.heard()): Compare {
   const held = heard.filter(isReport)
   const reports = announcements.isJoining() || held.length > reportsMax ? undefined : held.map(hashReport)
@@ -80,11 +81,12 @@ function hashReport({ statement }: Heard): string {
 }
 
 /**
- * Returns what the asking peer lacks, up to the size limit of a message. Failure reports of all buckets come first, and then the peers that
- * it has listed. The others follow in random order, because a newcomer chooses its version from them (§14).
+ * Builds the response to a `compare` request: the announcements that the requesting peer lacks, up to the size limit of a message. Failure
+ * reports from all buckets come first, followed by the peers listed in the request. The rest are in random order, because a newcomer
+ * chooses its version from this sample (§14).
  *
- * @param sent - the reports that the asking peer has received, for a request that lists none. This function adds to them. With neither
- * list, reports get no priority, so that the response is a random sample.
+ * @param sent - the reports already sent to the requesting peer, used if the request has no list of reports. This function adds to the set.
+ *   Without either list, reports get no priority, so that the response is a random sample.
  */
 export function differencesFor(
   announcements: Pick<Announcements, 'passedOn'>,
@@ -104,7 +106,7 @@ export function differencesFor(
     return known.has(peer) ? 'listed' : 'others'
   })
   const { reports = [], listed = [], others = [] } = groups
-  // The asking peer is most likely to lack the newest reports.
+  // The requesting peer is most likely to lack the newest reports.
   reports.sort((a, b) => b.receivedAtMs - a.receivedAtMs)
   const lacking: Heard[] = []
   const disputed: Stamp[] = []
@@ -114,7 +116,8 @@ export function differencesFor(
     const [, epoch = 0, seq = 0, isLive] = known.get(statement.peer) ?? []
     const lead = statement.epoch - epoch || statement.seq - seq
     const isDisputed = epoch > 0 && isLive !== (silentMs === 0) && statement.hasStopped !== true
-    // A newer announcement of a live peer settles the dispute by itself.
+    // The two sides disagree on whether this peer is live. Do not report that if the peer is live here with a newer announcement, which
+    // corrects the other side anyway.
     if (isDisputed && (lead === 0 || (lead > 0 && silentMs > 0))) disputed.push(stampOf(heard))
     if (lead <= 0 || bytes > pageBytesMax) continue
     bytes += heard.envelope.length
@@ -135,7 +138,7 @@ export function isFullPage({ announcements }: Differences): boolean {
   return announcements.length >= knownStampsMax || bytes + envelopeBytesMax > pageBytesMax
 }
 
-/** A newcomer's sample begins with this many certified peers of each class, so that it cannot miss a small class. */
+/** The sample of announcements for a new peer begins with this many certified peers of each class, so that no small class is missed. */
 const sampledOfEachClass = 20
 
 /** Returns the peers in random order, but with some of each class first, and with live peers before silent ones. */
@@ -149,7 +152,7 @@ export function toSample<Peer extends { readonly admission: Admission }>(
   const classes = Map.groupBy(shuffled, ({ admission }) =>
     admission.by === 'certificate' ? admission.class : undefined
   )
-  // Take one peer of each class in turn, because only a few hundred announcements fit into a message.
+  // Take one peer from each class, round-robin, because only a few hundred announcements fit into a message.
   const first = Array.from({ length: sampledOfEachClass }, (_, turn) =>
     [...classes.values()].flatMap(members => members[turn] ?? [])
   ).flat()

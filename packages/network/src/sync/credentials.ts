@@ -1,6 +1,7 @@
-// In a private network, a peer must know that the other end is a member before it says anything about members. So each hello of a sync
-// carries a credential there. A certificate itself names members, so a peer shows it only to the peers of its ticket, to those in its
-// roster, and to those that have shown theirs. Every member is thus known to a newcomer before the newcomer introduces itself.
+// In a private network, a peer must verify that the other side is a member before it reveals anything about members. So each hello message
+// of a sync carries a credential. A certificate itself reveals members, so a peer presents its own only to the peers of its ticket, to the
+// peers in its roster, and to peers that have presented theirs. A newcomer therefore always knows a member before it identifies itself to
+// that member.
 
 import { setNewest } from '@instar/core'
 import { admissionOf, isAuthorPass, isPrivateNetwork, type TrustState } from '@instar/signer'
@@ -27,19 +28,19 @@ export interface CredentialsInit {
 
 interface Shown {
   readonly credential: Credential
-  /** The end of its validity according to these documents, or 0 if it is invalid. */
+  /** The cached expiry time of the credential, or 0 if it is invalid. `by` holds the trust documents that it was verified against. */
   judged?: { readonly by: TrustState; readonly untilMs: number }
 }
 
-/** A peer has fewer connections than this. */
+/** The most peers to track. This limit is above the number of connections that a peer can have. */
 const peersMax = 4096
 
-/** Shows this peer's credential to others, and decides what their credentials allow. */
+/** Selects the credential that this peer presents in a sync, and decides what the credentials of other peers allow. */
 export class Credentials implements Privacy {
   readonly #init: CredentialsInit
-  /** The credentials in the last hellos of the connected peers. */
+  /** The credential from the latest hello message of each connected peer. */
   readonly #shown = new Map<string, Shown>()
-  /** For each connected peer that has seen this peer's credential: whether its last answer treated this peer as a stranger. */
+  /** For each connected peer that has seen this peer's credential: whether its last response treated this peer as a stranger. */
   readonly #refuses = new Map<string, boolean>()
 
   constructor(init: CredentialsInit) {
@@ -54,7 +55,10 @@ export class Credentials implements Privacy {
     return this.isOpen() || this.#hasShownValid(peer) || (this.isPrivate() && this.#init.announcements.isAdmitted(peer))
   }
 
-  /** Whether a peer has shown a certificate that has expired, but is neither revoked nor backdated. It still runs the service, so it gets halts. */
+  /**
+   * Whether a peer has presented a certificate that has expired, but is neither revoked nor backdated. Such a peer still runs the service,
+   * so it must still receive halts.
+   */
   isLapsed(peer: string): boolean {
     const { admission, announcements, wallMs } = this.#init
     const certificate = this.#shown.get(peer)?.credential.certificate
@@ -87,33 +91,39 @@ export class Credentials implements Privacy {
     return (isSupport || credential.pass !== undefined) && this.accepts(peer, credential)
   }
 
-  /** Whether this peer may read the details of other members. */
+  /** Whether this peer may read the names and shared errors of other members. Only support members and authors may. */
   mayReadDetails(): boolean {
     const { self, trusted, pass } = this.#init
     return admissionOf(trusted()).support.has(self) || pass?.() !== undefined
   }
 
-  /** Whether this peer is an ordinary member of a private network. Its status then leaves out the problems of others. */
+  /** Whether this peer's status omits the problems of other peers. That is the case for an ordinary member of a private network. */
   mindsOnlyItself(): boolean {
     return this.isPrivate() && !this.mayReadDetails()
   }
 
-  /** Keeps the credential in a peer's hello. It is judged when it is needed, because the documents for that may arrive later. */
+  /**
+   * Stores the credential from a peer's hello message. It is verified only on use, because the trust documents needed to verify it may
+   * arrive later.
+   */
   note(peer: string, credential: Credential | undefined): void {
     if (credential !== undefined && !this.isOpen()) setNewest(this.#shown, peer, { credential }, peersMax)
   }
 
-  /** Records whether a peer has answered this peer as it answers a stranger. */
+  /** Records whether a peer's response has treated this peer as a stranger. */
   noteAnswer(peer: string, isWithheld: boolean): void {
     if (!this.isOpen()) setNewest(this.#refuses, peer, isWithheld, peersMax)
   }
 
-  /** Whether a peer's last answer has treated this peer as a stranger. */
+  /** Whether a peer's last response has treated this peer as a stranger. */
   isRefusedBy(peer: string): boolean {
     return this.isPrivate() && this.#refuses.get(peer) === true
   }
 
-  /** Whether all known peers that have answered treat this peer as a stranger. It then gets no document that would say why. */
+  /**
+   * Whether all known peers that have responded treat this peer as a stranger. This peer then cannot get the trust documents that would
+   * explain why.
+   */
   isRefused(): boolean {
     const { announcements } = this.#init
     const known = [...this.#refuses].filter(
@@ -122,7 +132,7 @@ export class Credentials implements Privacy {
     return this.isPrivate() && known.length > 0 && known.every(([, refuses]) => refuses)
   }
 
-  /** Call it when a peer has disconnected. */
+  /** Deletes the records of a peer. Call it when the peer has disconnected. */
   forget(peer: string): void {
     this.#shown.delete(peer)
     this.#refuses.delete(peer)
@@ -139,7 +149,7 @@ export class Credentials implements Privacy {
   #validUntilMs(peer: string, { certificate, pass }: Credential): number {
     const { trusted, admission } = this.#init
     if (pass !== undefined) return isAuthorPass(trusted(), peer, pass) ? Infinity : 0
-    // As for calls, neither a clock that is behind nor `member gone` locks a member out.
+    // Use the same rule as for calls: a member is not locked out because a clock is behind, or because `member gone` was run for it.
     const judged = admission.judge({ peer, epoch: Infinity, certificate })
     return judged.by === 'certificate' ? judged.untilMs : 0
   }

@@ -1,5 +1,5 @@
-// Two neighbours compare their rosters in three steps, and stop as soon as they agree: one hash of all stamps, one hash for each bucket of
-// stamps, and the stamps of the buckets that differ.
+// Two neighbours compare their rosters by stamps, which are short identifiers of announcements. They take up to three steps, and stop as
+// soon as they agree: one hash of all stamps, one hash for each bucket of stamps, and the stamps of the buckets that differ.
 
 import { hash } from 'node:crypto'
 import { crc32 } from 'node:zlib'
@@ -10,7 +10,7 @@ export type Stamp = readonly [peer: string, epoch: number, seq: number, isLive: 
 export const bucketsMax = 1024
 const stampsPerBucket = 8
 
-/** Returns into how many buckets a roster of this size is divided. */
+/** Returns the number of buckets for a roster of this size. */
 export function bucketCountFor(stampCount: number): number {
   return Math.min(bucketsMax, Math.floor(stampCount / stampsPerBucket) + 1)
 }
@@ -26,13 +26,13 @@ export function digestOf(stamps: readonly Stamp[], bucketCount: number): string[
   return Array.from({ length: bucketCount }, (_, index) => hashStamps(buckets.get(index) ?? []))
 }
 
-/** Returns the hash of one bucket. */
+/** Returns one hash for a set of stamps, such as a bucket. Their order does not matter. */
 export function hashStamps(stamps: readonly Stamp[]): string {
   const lines = stamps.map(stamp => `${stamp[0]} ${stamp[1]} ${stamp[2]} ${stamp[3]}`).sort()
   return hash('sha256', lines.join('\n'), 'base64url').slice(0, 12)
 }
 
-/** The two digests that a hello can carry. Each is computed on demand, and only once. */
+/** The two roster digests that a hello message can carry: one hash in total, or one for each bucket. Each is computed on demand, and only once. */
 export class Digests {
   readonly #stamps: readonly Stamp[]
   #whole: string[] | undefined

@@ -31,7 +31,7 @@ export interface ExchangeRunnerInit extends Omit<
   onComplete(peer: string, isNewcomer: boolean): void
 }
 
-/** An operator waits for this answer. */
+/** The timeout of a request for another peer's details. It is short, because an operator waits for the response. */
 const outputTimeoutMs = 4000
 
 /** Why an exchange runs. Each purpose has its own queue, so that a halt does not wait behind the pages of a large roster. */
@@ -49,8 +49,9 @@ export class ExchangeRunner {
   /** The neighbours with which a sync has completed since they connected. */
   readonly #synced = new Set<string>()
   /**
-   * Admitted neighbours have their own slots. Otherwise strangers could delay their announcements by stalling. A returning peer would then
-   * take all other peers for silent, and upgrade before its turn.
+   * Separate concurrency limits for exchanges with admitted neighbours, with other neighbours, and for documents only. With a shared limit,
+   * strangers could stall exchanges and so delay the announcements of members. A peer that has just returned would then consider all other
+   * peers silent, and upgrade too early.
    */
   readonly #slots: Record<'admitted' | 'others' | 'documents', LimitFunction>
   readonly #stopped = new AbortController()
@@ -84,7 +85,7 @@ export class ExchangeRunner {
     this.#serving = new Serving({ limits: this.#limits, refusals: init.refusals, now })
   }
 
-  /** Begins to answer other peers. Call it before the overlay starts. */
+  /** Begins to serve the sync requests of other peers. Call it before the overlay starts. */
   async start(): Promise<void> {
     const { overlay, trust } = this.#init
     await overlay.handle(syncProtocol, (stream, peer, connection) => this.#answer(stream, peer, connection), {
@@ -99,8 +100,8 @@ export class ExchangeRunner {
     overlay.on('left', peer => this.#synced.delete(peer))
     // A peer that has sent a new document is no longer suspected of false claims.
     trust.onChange((_, from) => this.#doubts.clear(from))
-    // New admission keys turn members into strangers, which a private network's gossip leaves out. They need those keys to come back.
-    // It also leaves out lapsed members, which need the halts.
+    // In a private network, gossip does not reach strangers or lapsed members, so sync with them directly. A member that new admission keys
+    // have turned into a stranger needs those keys to rejoin. A lapsed member needs the halts.
     trust.onChange(({ role }) => {
       const isFor = (peer: string): boolean =>
         role === 'root' || role === 'targets' || (role === 'halt' && this.#init.credentials?.isLapsed(peer) === true)
@@ -165,7 +166,10 @@ export class ExchangeRunner {
       .catch((thrown: unknown) => this.#init.log.debug({ peer, cause: messageOf(thrown) }, 'an exchange failed'))
   }
 
-  /** Returns the details that a peer gives to this one. Connects to it first if needed. Rejects if the peer does not answer soon. */
+  /**
+   * Requests a peer's name and the output of its failures, and connects to the peer first if needed. Rejects if the peer does not respond
+   * in time.
+   */
   async askForDetails(peer: string): Promise<Details> {
     const signal = withTimeout(this.#stopped.signal, outputTimeoutMs)
     const stream = await this.#init.overlay.openStream(peer, syncProtocol, { signal })

@@ -34,14 +34,14 @@ export interface ExchangeInit {
   readonly now?: () => number
   /** Provides the certificates to send to the other peer, and accepts certificates from that peer. */
   readonly certificates?: Pick<AdmissionService, 'waitingFor' | 'offer' | 'confirm'>
-  /** Decides who gets command lines and details. Without it, no peer gets them. */
+  /** Decides which peers may get the command lines of programs, and this peer's name and failure output. Without it, no peer gets them. */
   readonly credentials?: Credentials
-  /** Returns what this peer gives to support members. */
+  /** Returns this peer's name and failure output, which only support members and authors get. */
   details?(): Details
   onClock?(peer: string, theirMs: number): void
   /** Runs if the other peer seems to have documents that are missing here. */
   onAhead(peer: string): void
-  /** Runs if the other peer no longer takes this one for a stranger. */
+  /** Runs if the other peer has stopped treating this peer as a stranger. */
   onAccepted(peer: string): void
 }
 
@@ -49,7 +49,7 @@ export interface Pulled {
   readonly heads: Heads
   /**
    * How the exchange ended. `more`: another exchange must do the rest. `nothing`: the other peer claimed to have new documents, but sent
-   * none. `withheld`: the network is private, and the other peer takes this one for a stranger.
+   * none. `withheld`: the network is private, and the other peer treats this peer as a stranger.
    */
   readonly outcome: 'all' | 'more' | 'nothing' | 'withheld'
   /** True if the other peer is named in this peer's ticket, and may not have joined yet. It then knows few other peers, or none. */
@@ -57,8 +57,8 @@ export interface Pulled {
 }
 
 /**
- * Which announcements an exchange fetches: only failure reports, or a page of all that differ. With `nextPage`, the rosters are known to
- * differ, so neither side hashes its whole roster.
+ * Selects the announcements that a sync exchange fetches: only failure reports (`reports`), or one page of those that differ (`page`). With
+ * `nextPage`, the rosters are already known to differ, so neither side hashes its whole roster.
  */
 export type Scope = 'reports' | 'page' | 'nextPage'
 
@@ -67,7 +67,7 @@ export async function pull(init: ExchangeInit, frames: Frames, peer: string, sco
   const { announcements, overlay, rosters } = init
   const wasUnknown = !overlay.privacy.mayKnow(peer)
   const heard = announcements.heardOf(peer)
-  // If two copies of the other peer are running, each discovers the other by the newest announcement with their id (§13).
+  // If two copies of the other peer are running, send it the newest announcement with its id, so that each copy discovers the other (§13).
   const ofCopy = heard?.statement.run?.other === undefined ? undefined : heard.envelope
   await frames.send(
     helloOf(init, peer, {
@@ -83,13 +83,13 @@ export async function pull(init: ExchangeInit, frames: Frames, peer: string, sco
   if (wasUnknown) learnAddresses(init, hello, peer)
   // Process announcements last. The new trust documents are needed to check whether the senders are admitted.
   await hear(init, hello, peer)
-  // The other peer has only now proven that it is a member, so it has not heard this peer's own announcement yet.
+  // Request another exchange. The other peer has only just proven its membership, so this peer's hello did not include its own announcement.
   if (wasUnknown && overlay.privacy.isPrivate() && overlay.privacy.mayKnow(peer))
     return { ...pulled, outcome: 'more', isNewcomer: false }
   if (hello.isWithheld === true && pulled.outcome === 'all')
     return { ...pulled, outcome: 'withheld', isNewcomer: false }
-  // A peer that has joined puts its own announcement first in its hello. The stored announcement alone proves nothing, because gossip may
-  // have brought it after the hello.
+  // Find out whether the other peer had joined when it sent its hello: it then puts its own announcement first. A stored announcement alone
+  // does not prove that, because gossip may have delivered it after the hello.
   const [first, own] = [hello.announcements[0], announcements.heardOf(peer)?.envelope]
   const hasJoined =
     heard !== undefined || (first !== undefined && own !== undefined && Buffer.compare(first, own) === 0)
@@ -127,14 +127,14 @@ async function pullDocuments(
       news ||= verdict.verdict === 'accept'
     }
     taken ||= news
-    // Stop if a page contained no new, usable document. Other neighbours may supply the rest. But continue if one of them has just
-    // delivered the same page, because it could otherwise cut this exchange short.
+    // Stop if a page contained no new, usable document. Other neighbours may supply the rest. But continue if this peer's documents changed
+    // meanwhile: otherwise a neighbour could cut this exchange short by delivering the same page first.
     if (!news && JSON.stringify(trust.heads()) === JSON.stringify(heads)) break
   }
   return { heads: hello.heads, outcome: taken || !trust.isBehind(hello.heads) ? 'all' : 'nothing' }
 }
 
-/** Asks the other peer for its name, and for the output of its failures. */
+/** Requests the other peer's name and the output of its failures. */
 export async function askDetails(init: ExchangeInit, frames: Frames, peer: string): Promise<Details> {
   await frames.send({ type: 'askOutput', credential: init.credentials?.ownFor(peer) ?? {} })
   return expectType(await frames.receive(), 'output')
@@ -148,7 +148,7 @@ export async function serve(init: ExchangeInit, frames: Frames, peer: string): P
     if (message === undefined) return
     if (message.type === 'documents' || message.type === 'output' || message.type === 'differences')
       throw new PeerLied(`it sent ${message.type} without a request`)
-    // A comparison costs much work, so it ends the exchange.
+    // Comparing rosters is expensive, so allow it only once: the response ends the exchange.
     if (message.type === 'compare') {
       if (init.overlay.privacy.mayKnow(peer)) return frames.send(init.rosters.respond(peer, message, hasJoined))
       return frames.send({ type: 'differences', announcements: [], silences: [], disputed: [] })
@@ -161,13 +161,13 @@ export async function serve(init: ExchangeInit, frames: Frames, peer: string): P
       await frames.send({ type: 'documents', documents: firstPage(documentsFor(init, message, peer)) })
       continue
     }
-    // A hello costs much work, and only whole exchanges are rate-limited.
+    // Allow only one hello. It is expensive to process, and the rate limit counts exchanges, not messages.
     if (messages > 0) throw new PeerLied('it sent a hello in the middle of an exchange')
     greet(init, message, peer)
     hasJoined = message.announcements.length > 0
     const answer = answerTo(init, message, peer)
     await hear(init, message, peer)
-    // A peer sends its own provisional certificate last.
+    // Try to confirm the last certificate in the hello, which is where a peer puts its own provisional certificate.
     const last = message.certificates.at(-1)
     const confirmed = last && (await init.certificates?.confirm(last))
     await frames.send(
@@ -196,7 +196,8 @@ function answerTo(init: ExchangeInit, hello: Hello, peer: string): Hello {
   const own = announcements.own()
   const stated = own && readStoredAnnouncement(own)
   const hasOwn = hello.known.some(([, epoch, seq]) => epoch === stated?.epoch && seq === stated.seq)
-  // A peer that was restored from a backup, or copied, needs the last announcement with its id to number its next one.
+  // Send the other peer the last announcement with its own id. If it was restored from a backup or copied, it needs that to number its next
+  // announcement.
   const theirs = announcements.heardOf(peer)?.envelope
   const hasTheirs = theirs !== undefined && hello.announcements.some(each => Buffer.compare(each, theirs) === 0)
   return helloOf(init, peer, {
@@ -246,14 +247,18 @@ function greet(init: ExchangeInit, hello: Hello, peer: string): void {
 }
 
 function learnAddresses(init: ExchangeInit, hello: Hello, peer: string): void {
-  // A hello names not even its sender if that takes this peer for a stranger. It has then ignored the addresses from here.
+  // An empty peer list means that the sender treats this peer as a stranger. It has then ignored the addresses sent to it, so they must be
+  // sent again later.
   if (hello.peers.length === 0) init.addresses.forget(peer)
   if (!isHeard(init, peer)) return
   init.overlay.learn(hello.peers, peer)
   init.addresses.note(peer, hello.peers)
 }
 
-/** A private network takes no addresses and no announcements from strangers, because its members would then introduce themselves there. */
+/**
+ * Whether this peer accepts addresses and announcements from the sender. A private network accepts none from strangers, because members
+ * would then reveal themselves to the peers that a stranger names.
+ */
 function isHeard({ overlay, announcements }: ExchangeInit, peer: string): boolean {
   return overlay.privacy.mayKnow(peer) || announcements.namedPeers.has(peer)
 }

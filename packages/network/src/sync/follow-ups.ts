@@ -1,8 +1,8 @@
-// One exchange brings one page of announcements. Further exchanges follow for two reasons: a page has left a gap, or this peer has missed
-// gossip. They run one at a time, and the neighbours take turns (§13).
+// One sync exchange fetches one page of announcements. Follow-up exchanges run if announcements are still missing after a page (a gap), or
+// if this peer has missed gossip. They run one at a time, round-robin over the neighbours (§13).
 //
-// During a roll-out, two rosters always differ by the gossip in flight. A sync would fetch it at several times the cost. So a gap waits
-// while it is smaller than the gossip of the last few seconds.
+// During a roll-out, two rosters always differ by the gossip in flight. A sync would fetch those announcements at several times the cost.
+// So no follow-up runs while the gap is smaller than the number of announcements gossiped in the last few seconds.
 
 import { TokenBuckets } from '@instar/core'
 import { waitAtMost } from '@instar/rpc'
@@ -15,11 +15,14 @@ interface FollowUpsInit {
   readonly pull: (peer: string) => Promise<unknown>
 }
 
-/** The result of one comparison. */
+/** The result of one roster comparison with a neighbour. */
 interface Page {
-  /** The admitted members of which it has brought news. */
+  /** The admitted members for which the comparison delivered an update. */
   readonly members: readonly string[]
-  /** An estimate of how many announcements this peer lacked. It is 0 if none is left, and infinite if gossip will not bring them. */
+  /**
+   * An estimate of how many announcements this peer lacked. It is 0 if none is still missing, and `Infinity` if gossip will not deliver the
+   * missing ones.
+   */
   readonly gap: number
 }
 
@@ -36,10 +39,10 @@ const repairMsPerMember = 0.2
 const recheckMs = 100
 /** A slow exchange delays the next one by at most this time. */
 const patienceMs = 2000
-/** Follow-ups use this share of a neighbour's rate limit. The rest remains for documents. */
+/** The fraction of a neighbour's rate limit that follow-up exchanges may use. The rest remains for fetching documents. */
 const rateShare = 0.75
 
-/** Decides when a sync goes on with another exchange. */
+/** Schedules further sync exchanges with a neighbour while announcements are still missing. */
 export class FollowUps {
   readonly #init: FollowUpsInit
   readonly #unfinished = new Map<string, Progress>()
@@ -66,25 +69,29 @@ export class FollowUps {
     clearTimeout(this.#timer)
   }
 
-  /** Adds to the number of new announcements that gossip has brought. */
+  /** Adds to the count of new announcements that were recently received by gossip. */
   countGossip(count: number): void {
     this.#gossip = { count: this.#recentGossip() + count, atMs: performance.now() }
   }
 
-  /** Continues or ends the sync with a neighbour. */
+  /**
+   * Records the result of a roster comparison, and schedules a follow-up exchange if a gap remains and the neighbour has delivered enough
+   * updates.
+   */
   notePage(peer: string, page: Page): void {
     const { members = new Set<string>(), exchanges = 0 } = this.#unfinished.get(peer) ?? {}
     this.#unfinished.delete(peer)
     const countBefore = members.size
     for (const member of page.members) members.add(member)
-    // Each member counts once, because a liar can sign any number of its own announcements.
+    // Continue only while the neighbour delivers updates for enough distinct members. Count members, not announcements, because a malicious
+    // peer can sign any number of its own.
     const hasEarned = members.size > Math.max(countBefore, exchanges * this.#init.limits.membersPerExchange)
     if (page.gap === 0 || !hasEarned) return
     this.#unfinished.set(peer, { members, exchanges: exchanges + 1, gap: page.gap })
     this.#plan(0)
   }
 
-  /** Requests an exchange with a neighbour whose gossip this peer has missed. One exchange serves all requests before its start. */
+  /** Requests an exchange with a neighbour whose gossip this peer has missed. All requests made before the exchange starts are merged into it. */
   noteMissedGossip(peer: string): void {
     this.#missed.add(peer)
     this.#plan(0)
@@ -95,7 +102,7 @@ export class FollowUps {
     return this.#unfinished.get(peer)?.gap === Infinity
   }
 
-  /** Call it when a neighbour has disconnected. */
+  /** Cancels the follow-ups for a neighbour. Call it when the neighbour has disconnected. */
   forget(peer: string): void {
     this.#unfinished.delete(peer)
     this.#missed.delete(peer)
@@ -129,7 +136,7 @@ export class FollowUps {
     this.#running.add(peer)
     await Promise.allSettled([pull(peer)])
     this.#running.delete(peer)
-    // An exchange without a page ends the sync. After a failure, the runner asks another neighbour.
+    // End the sync with this neighbour if the exchange did not compare the rosters. After a failure, the exchange runner tries another neighbour.
     if (this.#unfinished.get(peer) === before) this.#unfinished.delete(peer)
   }
 }

@@ -15,7 +15,7 @@ export class PeerIsNewer extends Error {
   override readonly name = 'PeerIsNewer'
 }
 
-/** The other peer did not answer before the timeout. */
+/** The other peer did not respond before the timeout. */
 export class PeerStalled extends Error {
   override readonly name = 'PeerStalled'
 }
@@ -90,7 +90,7 @@ export class Frames {
         if (timeout.aborted) throw new PeerStalled(`no message in ${this.#messageTimeoutMs} ms`)
         const { name } = thrown as Error
         if (name.startsWith('InvalidDataLength')) throw new PeerLied('a message is larger than agreed')
-        // Requests and answers alternate, so the buffer overflows only if the other peer sends unsolicited messages.
+        // Requests and responses alternate, so the buffer overflows only if the other peer sends unsolicited messages.
         if (name === 'StreamBufferError') throw new PeerLied('it sent more than was asked for')
         throw new InstarError('Unreachable', `The exchange broke off: ${messageOf(thrown)}.`, { cause: thrown })
       }

@@ -29,13 +29,13 @@ export class HistoryWatch {
     if (this.differs(versions)) this.refused(peer)
   }
 
-  /** Whether one of these versions belongs to another history than this peer's. */
+  /** Whether one of these versions has a different chain id than the same version in this peer's history. */
   differs(versions: readonly VersionRef[]): boolean {
     const known = this.#init.log()
     return versions.some(({ version, chainId }) => known[version - 1]?.chainId.startsWith(chainId) === false)
   }
 
-  /** Call it when another peer has refused a call because the two peers' version histories differ. */
+  /** Starts a rate-limited sync with a peer. Call it when that peer has refused a call because the two peers' version histories differ. */
   refused(peer: string): void {
     if (this.#isPullDue(peer)) this.#init.pullFrom(peer)
   }

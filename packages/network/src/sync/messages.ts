@@ -1,5 +1,5 @@
 // The messages of the protocol `/instar/sync/2`, in which two peers compare trust documents. Each exchange has its own stream. One peer
-// sends requests, and the other answers. Each peer first sends a hello, so that both learn whether they lack documents.
+// sends requests, and the other responds. Each peer first sends a hello, so that both learn whether they lack documents.
 
 import {
   accept,
@@ -36,12 +36,15 @@ type Header<Type> = Readonly<Extract<z.infer<typeof headerSchema>, { type: Type 
 
 export interface Hello extends Omit<Header<'hello'>, 'formats' | 'certificates'> {
   readonly heads: Heads
-  /** The sender's own signed announcement, and then the receiver's if another process may have made it. */
+  /**
+   * The sender's own signed announcement. The receiver's latest announcement follows if another process with the receiver's id may have
+   * signed it.
+   */
   readonly announcements: readonly Uint8Array[]
   readonly certificates: readonly Uint8Array[]
 }
 
-/** A request for what the sender lacks in some buckets of the roster. */
+/** A request for the announcements that the sender lacks in the listed buckets of the roster. */
 export type Compare = Header<'compare'>
 
 export interface Differences extends Header<'differences'> {
@@ -53,7 +56,7 @@ export interface Pull extends Header<'pull'> {
   readonly heads: Heads
 }
 
-/** What a peer gives only to support members and to authors. All others get neither field. */
+/** A peer's name and failure output, which it sends only to support members and authors. All other peers get neither field. */
 export interface Details {
   readonly name?: string | undefined
   /** Absent if the peer's operator does not share its output. */
@@ -89,7 +92,7 @@ const sharedOutputSchema = z.object({
     .optional()
 })
 
-/** The part of a peer's failures that its announcements leave out: the whole reasons, its program's last lines, and its class's errors. */
+/** The details of a peer's failures that its announcements omit: the full reasons, its program's last lines of output, and its class's exceptions. */
 export type SharedOutput = z.infer<typeof sharedOutputSchema>
 
 const peerSchema: z.ZodType<KnownPeer> = z.object({
@@ -112,14 +115,14 @@ const helloSchema = z.object({
   clockMs: z.int().min(0),
   heads: z.unknown(),
   peers: z.array(peerSchema).max(addressesMax),
-  /** The hashes of the sender's roster. A request has at most one. An answer has one for each bucket, or none if the rosters are equal. */
+  /** The hashes of the sender's roster. A request has at most one. A response has one for each bucket, or none if the rosters are equal. */
   digest: z.array(z.string().max(64)).max(bucketsMax),
-  /** In a request: the receiver's announcement that the sender has, if any. The answer then leaves it out. */
+  /** In a request: the stamp of the receiver's announcement, if the sender already has one. The response then omits that announcement. */
   known: stampsSchema,
   certificates: z.array(certificateSchema).max(certificatesMax).default([]),
   /** Absent if the sender knows that the network is not private. */
   credential: credentialSchema.optional(),
-  /** Set if the network is private, and the sender takes the receiver for a stranger. The hello then says nothing about members. */
+  /** Set if the network is private, and the sender treats the receiver as a stranger. The hello then contains nothing about members. */
   isWithheld: z.boolean().optional()
 })
 
@@ -130,16 +133,16 @@ const headerSchema = z.discriminatedUnion('type', [
     type: z.literal('compare'),
     bucketCount: z.int().min(1).max(bucketsMax),
     buckets: z.array(z.int()).max(bucketsMax),
-    /** What the sender has in these buckets. */
+    /** The stamps of the announcements that the sender already has in these buckets. */
     known: stampsSchema,
-    /** A hash of each failure report that the sender has, in any bucket. Absent if it needs a random sample, or has too many reports. */
+    /** A hash of each failure report that the sender has, in any bucket. Absent if the sender needs a random sample, or has too many reports. */
     reports: z.array(z.string().max(64)).max(reportsMax).optional()
   }),
   z.object({
     type: z.literal('differences'),
     /** For each announcement: how many seconds its peer has been silent, or 0 if it is live. */
     silences: z.array(z.int().min(0)).max(knownStampsMax),
-    /** The sender's stamps of the peers that only one side takes for live. */
+    /** The sender's stamps for the peers that one side considers live and the other side silent. */
     disputed: stampsSchema
   }),
   z.object({ type: z.literal('pull'), heads: z.unknown(), credential: credentialSchema.exactOptional() }),
@@ -179,7 +182,7 @@ export function decodeMessage(bytes: Uint8Array): Verdict<SyncMessage> {
   const container = decodeContainer(bytes)
   if (container.verdict !== 'accept') return container
   const { header, parts } = container.value
-  // Look at the formats first, because a later format can change every other field.
+  // Check the format versions first, because a later format can change every other field.
   const [lowest = 0] = helloSchema.shape.formats.safeParse(header['formats']).data ?? []
   if (lowest > formats[1])
     return ignore('NeedsNewerInstar', `it needs format ${lowest}, and this peer supports ${formats.join(' to ')}`)

@@ -4,7 +4,7 @@ import { durationWords, namePeers, stoppingShare } from '@instar/core'
 export interface ClockDifference {
   /** How far this peer's clock is ahead, in milliseconds; negative if it is behind. It is the median over the neighbours that disagree. */
   readonly aheadMs: number
-  /** Which of the `asked` neighbours disagree with this clock. */
+  /** The neighbours whose clocks disagree with this peer's clock. `asked` is the number of neighbours that were compared. */
   readonly peers: readonly string[]
   readonly asked: number
 }
@@ -34,7 +34,11 @@ export class NeighbourClocks {
     this.#init = init
   }
 
-  /** @param theirMs - the wall clock of a neighbour, read a moment ago */
+  /**
+   * Records the time that a neighbour has reported.
+   *
+   * @param theirMs - the neighbour's wall clock, read a moment ago
+   */
   heard(peer: string, theirMs: number): void {
     this.#origins.delete(peer)
     this.#origins.set(peer, theirMs - this.#init.monoMs())
@@ -63,8 +67,8 @@ export class NeighbourClocks {
   }
 
   /**
-   * Whether enough peers disagree with this clock to stop the renewal of trust documents. Without a renewal no upgrade starts, so this
-   * takes a share of the network, like every other stop.
+   * Whether so many peers disagree with this peer's clock that it must stop renewing trust documents. Without renewal no upgrade starts, so
+   * a minimum share of the live peers must disagree, as for every other way to stop upgrades.
    *
    * @param countLivePeers counts the admitted peers that are not silent. It is called only if the clocks differ
    */

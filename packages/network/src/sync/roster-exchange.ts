@@ -19,7 +19,10 @@ interface RosterExchangeInit {
 
 type Ask = (request: Compare) => Promise<Differences>
 
-/** Verifying a page yields to the event loop this often. The time is short, because one call needs several turns of the loop. */
+/**
+ * How often the verification of a page of announcements yields to the event loop. The interval is short, because serving one call takes
+ * several iterations of the loop.
+ */
 const yieldEveryMs = 4
 /** Digests are cached only briefly, because a certificate can expire without a change to the roster. */
 const cachedMs = 10_000
@@ -54,7 +57,7 @@ export class RosterExchange {
     return differencesFor(this.#init.announcements, request, peer, hasJoined ? this.#sent.get(peer) : undefined)
   }
 
-  /** Call it when a response may have been lost, or the neighbour has disconnected. */
+  /** Clears the record of the failure reports sent to a neighbour. Call it when a response may have been lost, or the neighbour has disconnected. */
   forget(peer: string): void {
     this.#sent.delete(peer)
   }
@@ -63,11 +66,11 @@ export class RosterExchange {
   async pullPage(peer: string, digest: readonly string[], ask: Ask): Promise<void> {
     const { smallRosterMax, turnMs, turnWaitMs } = this.#init.limits
     if (digest.length <= bucketCountFor(smallRosterMax)) return this.#compare(peer, digest, ask)
-    // Neighbours take turns, or they would all send the same announcements.
+    // Query one neighbour at a time. In parallel, all neighbours would send the same announcements.
     const [previous, turn] = [this.#lastTurn, Promise.withResolvers<undefined>()]
     this.#lastTurn = turn.promise
     await waitAtMost(turnWaitMs, previous)
-    // A slow neighbour continues beside the next one. The time for verifying its page does not count.
+    // If this neighbour responds slowly, let the next one start in parallel. The time for verifying the response does not count towards this timeout.
     const timer = setTimeout(turn.resolve, turnMs, undefined)
     try {
       await this.#compare(peer, digest, request => ask(request).finally(() => clearTimeout(timer)))
@@ -97,7 +100,7 @@ export class RosterExchange {
       if (verdict.verdict === 'reject') throw new PeerLied(`${verdict.code}: ${verdict.detail}`)
       if (verdict.verdict !== 'accept') continue
       renewed.push(verdict.value.peer)
-      // The listener in the constructor has counted this announcement as gossip.
+      // This announcement came by sync, but the listener in the constructor has counted it as gossip. Undo that count.
       followUps.countGossip(-1)
     }
     return renewed
@@ -115,13 +118,17 @@ export class RosterExchange {
     const renewed = await this.hear(peer, page.announcements, page.silences)
     const members = [...renewed, ...this.#dispute(page)]
     const live = new Set(request.known.flatMap(([each, , , isLive]) => (isLive ? each : [])))
-    // The gossip of a roll-out is about live members, so it explains no page of unknown or silent ones.
+    // Gossip during a roll-out is about live members. If most updates in the page are about unknown or silent members, gossip in flight
+    // cannot explain the gap.
     const mayBeGossip = 2 * members.filter(each => live.has(each)).length >= members.length
     const gap = mayBeGossip ? members.length / share : Infinity
     followUps.notePage(peer, { members, gap: share < 1 || isFullPage(page) ? gap : 0 })
   }
 
-  /** Returns the members that were silent, and now count as live. */
+  /**
+   * Passes on to the liveness tracker the peers that only the neighbour considers live. Returns the members that were silent, and now count
+   * as live.
+   */
   #dispute({ disputed }: Differences): string[] {
     if (disputed.length === 0) return []
     const { announcements, liveness } = this.#init

@@ -8,7 +8,7 @@ export interface ServingInit {
   readonly now: () => number
 }
 
-/** A sync exchange that another peer has started and that this peer is answering. */
+/** A sync exchange that another peer has started and that this peer is serving. */
 export interface Served {
   /** Counts the bytes sent to the other peer. @throws Error if they exceed the rate limit for that peer */
   sent(bytes: number): void

@@ -42,17 +42,18 @@ export class Sync {
     })
   }
 
-  /** Call it before the overlay starts. */
+  /** Starts serving and scheduling sync exchanges. Call it before the overlay starts. */
   async start(): Promise<void> {
     await this.#runner.start()
     const { overlay } = this.#init
     overlay.on('neighbour', peer => this.#runner.pullSoon(peer))
-    // An exchange tells a neighbour this peer's new addresses.
+    // If this peer's addresses have changed, sync with each neighbour to send it the new ones.
     overlay.on('moved', peer => {
       if (peer === overlay.peerId) for (const each of overlay.neighbours()) this.#runner.pullSoon(each)
     })
     this.#init.announcements.onHeard((statement, from, admission) => this.#onHeard(statement, from, admission))
-    // Each neighbour gets its turn, so that one that withholds the certificate cannot hide the announcement. Strangers take no turns.
+    // Queue a follow-up for every admitted neighbour, so that one neighbour that withholds the certificate cannot hide the announcement.
+    // Strangers get only a rate-limited sync, outside that queue.
     this.#init.announcements.onMissedGossip((_, from) => {
       if (this.#runner.isAdmitted(from)) this.#runner.noteMissedGossip(from)
       else this.#askAgain(from, `the certificate of ${from}`)
@@ -81,7 +82,7 @@ export class Sync {
     return this.#runner.askForDetails(peer)
   }
 
-  /** Sets what support members and authors get when they ask. */
+  /** Sets the function that provides this peer's name and failure output when a support member or an author requests them. */
   offerDetails(details: () => Details): void {
     this.#details = details
   }
@@ -101,7 +102,7 @@ export class Sync {
 
   #onHeard({ peer, newest, run }: Announcement, from: string, admission: Admission): void {
     const { trust, overlay } = this.#init
-    // A newcomer waits for a sync with a peer of its ticket that has joined (§14).
+    // This peer of the ticket has now joined, so sync with it again. A new peer waits for such a sync before it joins (§14).
     if (this.#notJoined.delete(peer)) this.#runner.pullSoon(peer)
     // Sync if the announcement names a newer version than this peer knows (R3).
     // An honest neighbour relays false claims too, so limit the syncs for each peer that makes such a claim.
@@ -146,7 +147,8 @@ export class Sync {
   #syncRegularly(): void {
     const runner = this.#runner
     const peer = runner.pickNeighbour()
-    // However many strangers connect, ask an admitted neighbour too. Its answer repairs any gap in the gossip.
+    // Always sync with an admitted neighbour too, however many strangers are connected. Its response supplies any announcements that gossip
+    // has missed.
     const admitted = runner.pickNeighbour(each => runner.isAdmitted(each))
     if (peer !== undefined) runner.pullSoon(peer)
     if (peer !== undefined && admitted !== undefined && !runner.isAdmitted(peer)) runner.pullSoon(admitted)

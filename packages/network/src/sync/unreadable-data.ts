@@ -1,10 +1,10 @@
 import { instarVersion } from '@instar/core'
 
-/** Each sync brings unreadable data again. After this long without any, the cause is gone. */
+/** The problem expires after this long without unreadable data. While its cause persists, every sync delivers such data again. */
 const rememberedMs = 600_000
 
 /**
- * Remembers that a newer release of Instar has sent data that this release cannot read (§16). Report only data that key holders or members
+ * Records that a newer release of Instar has sent data that this release cannot read (§16). Report only data that key holders or members
  * have signed or sent, so that strangers cannot raise the problem.
  */
 export class UnreadableData {
@@ -15,12 +15,15 @@ export class UnreadableData {
     this.#monoMs = monoMs
   }
 
-  /** Records unreadable data. The first subject stays while the problem lasts, so that the peer prints the problem once. */
+  /**
+   * Records that unreadable data has arrived. While the problem lasts, the first description is kept, so that the peer prints the problem
+   * only once.
+   */
   note(what: string): void {
     this.#last = { what: this.#subject() ?? what, atMs: this.#monoMs() }
   }
 
-  /** Returns a sentence for the operator, while such data keeps arriving. */
+  /** Returns a message for the operator if unreadable data has arrived recently, and undefined otherwise. */
   problem(): string | undefined {
     const what = this.#subject()
     return (

@@ -1,7 +1,7 @@
 import { defined, parseDescriptorOrOutline } from '@instar/core'
 import type { Heads, TrustState } from '@instar/signer'
 
-/** Whether a trust document is, or may be, the descriptor of a program. It contains command lines, which strangers must not get. */
+/** Whether a trust document is, or may be, the descriptor of a program. Such a descriptor contains command lines, which strangers must not get. */
 export function isForMembersOnly(document: Uint8Array): boolean {
   let isPrivate = known.get(document)
   if (isPrivate === undefined) {
@@ -18,8 +18,9 @@ export function isForMembersOnly(document: Uint8Array): boolean {
 const known = new WeakMap<Uint8Array, boolean>()
 
 /**
- * Whether a private network gives a document to strangers. The roots and the targets document name no member, and a peer needs their keys
- * to check any certificate. A lapsed member also gets the halts (P1), whose reasons could name a member.
+ * Whether strangers may get a trust document of a private network. They may get the roots and the targets document, which name no member
+ * and hold the keys needed to check any certificate. A lapsed member also gets the halts (P1), but other strangers do not, because a halt's
+ * reason could name a member.
  */
 export function isPublicInPrivate(
   { roots, targets, halt }: TrustState,
@@ -29,7 +30,7 @@ export function isPublicInPrivate(
   return [...roots, targets, isLapsed ? halt : undefined].some(held => held?.bytes === document)
 }
 
-/** Reduces heads to the documents of {@link isPublicInPrivate}. */
+/** Reduces the list of this peer's newest trust documents to those that strangers may see ({@link isPublicInPrivate}). */
 export function headsForStrangers({ format, network, root, targets, halt }: Heads, isLapsed: boolean): Heads {
   return {
     format,

@@ -9,7 +9,7 @@ export interface RenewalInit {
   readonly trust: Pick<TrustService, 'state' | 'submit' | 'onChange'>
   readonly signer: OnlineSigner
   readonly audit: Pick<AuditLog, 'append'>
-  /** Whether enough other peers disagree with this peer's clock. The peer signs nothing while they do. */
+  /** Whether enough other peers disagree with this peer's clock. While that is the case, this peer signs nothing. */
   readonly isClockWrong?: () => boolean
   readonly wallMs: () => number
   readonly monoMs: () => number
@@ -92,7 +92,7 @@ export class Renewal {
     this.#checkIn(this.#turnMs())
   }
 
-  /** Call it when this peer has fetched all newer documents from a neighbour, or if there is no neighbour. */
+  /** Allows signing to begin. Call it when this peer has fetched all newer documents from a neighbour, or if there is no neighbour. */
   caughtUp(): void {
     if (this.#isCaughtUp) return
     this.#isCaughtUp = true
@@ -127,7 +127,7 @@ export class Renewal {
 
   async #check(): Promise<void> {
     this.#watchClock()
-    // Show no problem for a wrong clock, because the status already reports the difference between the clocks.
+    // Do not report a wrong clock as a renewal problem, because the peer's status already reports the clock difference.
     const isClockWrong = this.#init.isClockWrong?.() === true
     const due = isClockWrong ? undefined : renewalDue(this.#init.trust.state(), this.#init.wallMs())
     const atMs = due === undefined ? undefined : this.#dueMs(due)

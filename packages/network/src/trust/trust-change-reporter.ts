@@ -42,8 +42,8 @@ export class TrustChangeReporter {
   }
 
   /**
-   * Reports everything after a restart. Halts and forks come first, so that the peer cannot start a version before it learns that the
-   * version is halted.
+   * Reports the complete trust state after a restart. Halts and forks come first, so that the peer cannot start a version before it learns
+   * that the version is halted.
    */
   reportAll(state: TrustState): void {
     const init = this.#init

@@ -42,7 +42,7 @@ export interface TrustServiceInit {
   onFact(fact: TrustFact): void
   /** Runs if this release cannot read a correctly signed document. */
   onUnreadable?(what: string): void
-  /** While an update of Instar is on trial, returns the release to which the peer may return. */
+  /** While an update of Instar is on trial, returns the release of Instar to which the peer may roll back. */
   previousRelease?(): string | undefined
 }
 
@@ -90,14 +90,17 @@ export class TrustService {
   }
 
   /**
-   * Like {@link submit} for each document in turn, but stores the valid ones in one atomic write. A crash therefore never leaves half of a
-   * publication, whose other half only its author has.
+   * Like {@link submit} for each document in order, but stores the valid ones in one atomic write. A crash therefore never leaves a release
+   * half stored, with the missing documents only on the author's machine.
    */
   submitTogether(documents: readonly Uint8Array[], from: string): Promise<readonly Verdict<DocumentInfo>[]> {
     return this.#inTurn(() => this.#judge(documents, from))
   }
 
-  /** Whether a document is a descriptor that needs more than the previous release, which may still return (§16). */
+  /**
+   * Whether a document must wait until this peer commits its update of Instar. That applies to a descriptor that the previous release
+   * cannot run, because the peer may still roll back to that release (§16).
+   */
   awaitsCommit(document: Uint8Array): boolean {
     const previous = this.#init.previousRelease?.()
     if (previous === undefined) return false
@@ -105,7 +108,7 @@ export class TrustService {
     return parsed.verdict === 'accept' && !canRun(parsed.value.runtime, previous)
   }
 
-  /** Says why the last valid documents could not be stored, until a later write succeeds. */
+  /** Returns why the last valid documents could not be stored. The message is cleared when a later write succeeds. */
   problem(): string | undefined {
     return this.#problem
   }
@@ -188,7 +191,7 @@ export class TrustService {
     const documents = stored.documents.map(each => each.bytes)
     this.#trusted = restoreTrust(this.#init.network, documents)
     const kept = new Set(documentsOf(this.#trusted).map(({ info }) => info.hash))
-    // Instar 0.4.0 may have replaced the admission document meanwhile, and left its pages behind.
+    // Ignore dropped admission pages. Instar 0.4.0 may have replaced the admission document since they were stored, without deleting them.
     const dropped = stored.documents.find(each => !kept.has(each.hash) && each.role !== 'admission-page')
     if (dropped !== undefined)
       throw damagedTrust(`${dropped.role} ${dropped.version} does not verify any more`, {
@@ -222,7 +225,7 @@ export class TrustService {
     const verdicts: Verdict<DocumentInfo>[] = []
     const accepted: Accepted[] = []
     for (const document of documents) {
-      // An import can bring a long history, and calls must not wait for all of it.
+      // Yield to the event loop between documents. An import can contain a long history, which must not block calls.
       if (verdicts.length > 0) await nextTurn()
       if (this.awaitsCommit(document)) {
         verdicts.push(ignore('NeedsNewerInstar', 'this peer takes it when it has committed its update of Instar'))
@@ -240,7 +243,7 @@ export class TrustService {
 
   #refuse(verdict: Exclude<Verdict<DocumentInfo>, { verdict: 'accept' }>, from: string): Verdict<DocumentInfo> {
     const { code, detail } = verdict
-    // The right keys have signed it, so a newer release can probably read it. Its sender is not at fault (§16).
+    // The document is signed by the right keys but unreadable, so it probably needs a newer release of Instar. Do not blame the sender (§16).
     if (code === 'BadMetadata') {
       this.#init.onUnreadable?.('the newest signed documents of the network')
       return ignore('NeedsNewerInstar', `${detail}; update Instar at this peer`)

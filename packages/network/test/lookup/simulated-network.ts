@@ -1,14 +1,20 @@
-// Runs the real lookup on a seeded random graph in memory. Each peer has 8 to 16 neighbours. The address books are as small as syncs
-// leave them: a peer knows its neighbours and their neighbours.
+// Runs the real address lookup on a seeded random graph in memory. Each peer has 8 to 16 neighbours. As after real syncs, a peer knows only
+// the addresses of its neighbours and of their neighbours.
 
 import { AddressLookup } from '../../src/lookup/address-lookup.js'
 
 export interface Conditions {
-  /** The shares of the peers that have lost their trails, that run 0.4.0, and that invent addresses. */
+  /**
+   * Three fractions of all peers: `withoutTrail` do not know which neighbour forwarded the target's announcement, `old` run Instar 0.4.0,
+   * and `lying` return made-up addresses.
+   */
   readonly withoutTrail?: number
   readonly old?: number
   readonly lying?: number
-  /** `moved`: only its neighbours know the new address, and all other peers the old one. */
+  /**
+   * What has happened to the peer that is looked up. If it has `moved`, only its neighbours know the new address, and all other peers have
+   * the old one.
+   */
   readonly target?: 'moved' | 'dead'
 }
 
@@ -30,7 +36,10 @@ export function createGraph(size: number, random: () => number): Graph {
   return links
 }
 
-/** Gossips an announcement, which each peer forwards to four neighbours. Returns the first sender at each peer. */
+/**
+ * Gossips the target's announcement, which each peer forwards to four neighbours. Returns, for each peer, the neighbour from which it first
+ * received the announcement.
+ */
 function layTrails(graph: Graph, target: number): Int32Array {
   const trails = new Int32Array(graph.length).fill(-1)
   const queue = [target]
@@ -43,7 +52,7 @@ function layTrails(graph: Graph, target: number): Int32Array {
   return trails
 }
 
-/** Chooses a random target, and returns the network around it. */
+/** Chooses a random peer as the target of lookups. Returns the simulated peers, their clock, and counters of messages and dials. */
 export function simulate(graph: Graph, random: () => number, conditions: Conditions) {
   const pick = () => Math.floor(random() * graph.length)
   const draw = (share = 0) => {

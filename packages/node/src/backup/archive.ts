@@ -1,6 +1,6 @@
-// A backup is a tar file with gzip, so common tools can read it. Its last entry is a SHA-256 digest of all other entries, so a missing or
-// changed entry is noticed even if the file was packed again. A PAX record adds what tar-stream would lose: names that are not valid UTF-8,
-// exact times and extended attributes. Paths are strings with one character per byte here.
+// A backup is a gzipped tar file, so common tools can read it. Its last entry is a SHA-256 digest of all other entries, so a missing or
+// changed entry is detected even if the file was repacked. A PAX record stores what tar-stream would lose: names that are not valid UTF-8,
+// exact times and extended attributes. In this file, paths are latin1 strings, with one character per byte.
 
 import { createHash, randomBytes, type Hash } from 'node:crypto'
 import { createReadStream, type Stats } from 'node:fs'
@@ -44,10 +44,10 @@ const entrySchema = z.strictObject({
 })
 type Entry = z.infer<typeof entrySchema>
 
-/** Runs a step with the rights of a folder's owner. */
+/** Runs `work` with the permissions of the user who owns a folder. */
 export type AsOwner = (work: () => Promise<void>) => Promise<void>
 
-/** Writes a folder to a private file. The file gets its name only when it is complete and on disk. */
+/** Packs a folder into an archive that only its owner can read. The file gets its final name only when it is complete and on disk. */
 export function packFolder(
   folder: string,
   file: string,
@@ -63,7 +63,8 @@ export function packFolder(
         await pipeline(archive, createGzip({ level: 1 }), chunks => writeFile(handle, chunks), { signal })
       }),
     0o600,
-    // With a fixed name, two backups could write into one file, and another user could prepare that file to read the secrets.
+    // The temporary name is random. With a fixed name, two backups could write into one file, and another user could create that file in
+    // advance to read the secrets.
     `${file}.${randomBytes(8).toString('hex')}.new`
   )
 }
@@ -103,9 +104,10 @@ async function entryOf(path: string, source: Buffer, stats: Stats, firstName: st
 }
 
 /**
- * Unpacks a file of {@link packFolder} into an empty folder, and writes nothing outside it. Use the folder only if this function succeeds.
+ * Unpacks an archive that {@link packFolder} has written into an empty folder, and writes nothing outside it. Use the folder only if this
+ * function succeeds.
  *
- * @throws InstarError BadInput if the file is truncated, changed or no backup; DiskFull, AccessDenied
+ * @throws InstarError BadInput if the file is truncated, changed or not a backup; DiskFull, AccessDenied
  */
 export async function unpackFolder(file: string, folder: string, opened?: FileHandle): Promise<void> {
   const archive = extract()
@@ -134,7 +136,7 @@ export async function unpackFolder(file: string, folder: string, opened?: FileHa
     const message = `${file} is not a complete and unchanged backup (${flaw}): use another copy. Nothing was restored.`
     throw new InstarError('BadInput', message, { cause })
   }
-  // Contents come before their folder, which may be write-protected.
+  // Set the attributes in reverse order, so that a folder's contents are done before the folder becomes read-only.
   for (const entry of [...made.values()].reverse()) await setAttributes(folder, entry)
 }
 

@@ -34,8 +34,7 @@ import { indexName, type BackupIndex } from './copy-peer.js'
 import { jsonIn, mergeSettings, type SettingDifferences } from './restored-settings.js'
 
 /**
- * Checks a folder of `copyPeer`, writes it to a file, and deletes it.
- *
+ * Verifies the folder that `copyPeer` has created, packs it into a backup file, and deletes the folder.
  * @param asOwner runs each step that uses the folder
  * @throws InstarError StateDamaged, DataDirectoryDamaged
  */
@@ -46,7 +45,7 @@ export async function writeBackup(
   asOwner: AsOwner = work => work()
 ): Promise<void> {
   try {
-    // A damaged database must not replace the last good backup.
+    // Open the databases first, because a damaged one must not replace the last good backup.
     await asOwner(async () => {
       await readStateMeta(dataPaths(folder).state)
       await closing(await Store.open(dataPaths(folder).store), store => store.readTrust())
@@ -60,7 +59,7 @@ export async function writeBackup(
 export interface RestoreBackupInit {
   readonly dataDirectory: string
   readonly file: string
-  /** The same file, if the caller has opened it. */
+  /** An open handle of `file`, if the caller has one. */
   readonly opened?: FileHandle
   /** What happens to queued calls that the peer may have sent after the backup. Needed only if there are such calls. */
   readonly queuedCalls?: 'send' | 'drop' | undefined
@@ -108,7 +107,8 @@ export async function restoreBackup(init: RestoreBackupInit): Promise<RestoredBa
     })
     await syncTree(unpacked.root, never)
     await writeFileSynced(paths.restoring, '', 'w')
-    // The marker now replaces the lock. An open database would write into the folder that takes its name.
+    // Close the old data directory, which releases its lock; the marker file now keeps peers from starting. An open database would
+    // otherwise write into the restored folder that replaces its own.
     await old?.close()
     old = undefined
     const aside = await replaceFiles(paths, unpacked, index, init.now())
@@ -121,7 +121,10 @@ export async function restoreBackup(init: RestoreBackupInit): Promise<RestoredBa
   }
 }
 
-/** Opens the peer that the restore replaces. Undefined if there is none, or if it is damaged, which is a usual reason for a restore. */
+/**
+ * Opens and locks the data directory that the restore replaces. Returns undefined if there is none, or if it is damaged, which is a common
+ * reason for a restore.
+ */
 async function maybeLock({ root, identityKey }: DataPaths): Promise<DataDirectory | undefined> {
   return existsSync(identityKey) ? openDataDirectory(root).catch(unlessCode('DataDirectoryDamaged')) : undefined
 }
@@ -137,7 +140,7 @@ async function assertSamePeer(
   index: BackupIndex,
   file: string
 ): Promise<void> {
-  // A damaged key names no peer, so only the network is compared then.
+  // If the identity key is damaged, the peer's id is unknown, so only the network is compared.
   const key = existsSync(identityKey) ? await readOrMakeIdentity(identityKey).catch(() => undefined) : undefined
   const isSameNetwork = ((await jsonIn(config))?.['network'] ?? index.network) === index.network
   if (isSameNetwork && (key === undefined || peerIdFromPrivateKey(key).toString() === index.peer)) return
@@ -156,15 +159,18 @@ async function settleQueuedCalls({ state }: DataPaths, { peer }: BackupIndex, in
   )
 }
 
-/** A restore must not undo a halt, a revoked key (R19) or a renewed membership, or reuse the numbers of announcements. */
+/**
+ * Copies the old directory's epoch, certificates and newer trust documents into the restored one. A restore must not undo a halt, a key
+ * revocation (R19) or a renewed membership, or reuse the numbers of announcements.
+ */
 async function keepNewer(old: DataDirectory, restored: DataDirectory): Promise<void> {
   await restored.keepEpoch(Math.max(old.bootEpoch, restored.bootEpoch))
-  // Damaged documents are replaced like all other files.
+  // If these records are damaged, the backup replaces them, like all other files.
   const certificates = await old.store.readValue(ownCertificatesKey).catch(() => undefined)
   if (certificates !== undefined) await restored.store.writeValue(ownCertificatesKey, certificates)
   const present = await old.store.readTrust().catch(() => undefined)
   const backedUp = await restored.store.readTrust()
-  // A newer admission document may have no pages.
+  // Admission pages are not compared, because a newer admission document may have none.
   const isCovered = ({ role, version }: { role: string; version: number }) =>
     role === 'admission-page' || present?.documents.some(each => each.role === role && each.version >= version)
   if (present !== undefined && backedUp?.documents.every(isCovered) === true) await restored.store.writeTrust(present)
@@ -193,7 +199,7 @@ const replaced = [
   'identityKey'
 ] as const
 
-/** Returns the folder with the old files, if there were any. */
+/** Moves the old files aside, and the restored ones into place. Returns the folder with the old files, if there were any. */
 async function replaceFiles(
   paths: DataPaths,
   unpacked: DataPaths,
@@ -205,19 +211,20 @@ async function replaceFiles(
   const folders = dataFolder === undefined ? volumes : [dataFolder, ...volumes]
   for (const each of folders) {
     await emptyAdoptedFolder(directoryOf(paths, each), each, never)
-    // Files on another disk stay there.
+    // Files that are set aside on another disk stay there, and get a symbolic link here.
     const store = findBinding(directoryOf(paths, each))?.store
     if (store !== undefined) await symlink(store, join(aside, `${each.volume ?? 'data'}.snapshots`))
   }
   for (const each of volumes) await replaceVolume(each, paths, unpacked, dataPaths(aside))
   const present = (await readStoredStops(paths)).journal.findLast(each => each.type === 'running')
-  // Kept folders stay as they are.
+  // The folders of kept volumes, which are never copied, stay unchanged.
   await new FolderVolumes(paths, () => ({})).loosenAll(present?.version ?? version, {
     version,
     space: dataFolder?.space
   })
   for (const name of replaced) {
-    // The repetition of a killed restore needs the present settings, so their files never go missing.
+    // Copy the configuration files instead of moving them, so that they are never missing. If this restore is killed, the next attempt
+    // needs the current settings.
     const setAside = /config$/i.test(name) && existsSync(unpacked[name]) ? copyFile : rename
     await setAside(paths[name], join(aside, basename(paths[name]))).catch(unlessMissing)
     await rename(unpacked[name], paths[name]).catch(unlessMissing)

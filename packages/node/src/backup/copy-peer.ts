@@ -1,6 +1,6 @@
-// A backup has two steps. The running peer copies its files into a folder of its data directory. The command then packs that folder, because
-// the peer may have no right to write where the operator wants the file. The copy is the same as after a kill of the peer, except that
-// the service has stopped cleanly.
+// A backup has two steps. The running peer copies its files into a folder of its data directory. The command then packs that folder,
+// because the peer may lack permission to write where the operator wants the file. The copy is crash-consistent, as if the peer had been
+// killed, except that the service has stopped cleanly.
 
 import { existsSync } from 'node:fs'
 import { copyFile, mkdir, realpath, writeFile } from 'node:fs/promises'
@@ -37,18 +37,18 @@ import { wallMs } from '../clock.js'
 /** The name of the file in a backup that holds its {@link BackupIndex}. */
 export const indexName = 'backup.json'
 
-/** Says whose backup this is. */
+/** The metadata of a backup: its network, peer, version, time and contents. */
 export interface BackupIndex {
   readonly format: 1
   readonly network: string
   readonly peer: string
   readonly version: number
   readonly made: string
-  /** The names of the own databases whose rows the backup contains. */
+  /** The names of the databases whose rows the backup contains. These are databases that only this peer's program uses. */
   readonly databases?: readonly string[]
   readonly dataFolder?: BackedUpFolder
   readonly volumes?: readonly BackedUpFolder[]
-  /** Says which data of a program the backup covers. */
+  /** A description of which data of a program the backup covers. */
   readonly coverage?: string
 }
 
@@ -72,7 +72,7 @@ export interface CopyPeerInit {
   readonly containers: Pick<ContainerFiles, 'mayExist'>
 }
 
-/** Copies all that a restore needs. Calls wait only for the last changes. @throws InstarError BadInput, DiskFull, Stopped */
+/** Copies all files that a restore needs. Calls are paused only while the last changes are copied. @throws InstarError BadInput, DiskFull, Stopped */
 export async function copyPeer(init: CopyPeerInit, signal: AbortSignal): Promise<PeerCopy> {
   const { config, directory, engine, driver } = init
   const present = () => withKept(programOf(engine.state), init.serviceConfig.values)
@@ -118,10 +118,10 @@ export async function copyPeer(init: CopyPeerInit, signal: AbortSignal): Promise
       }
     })
     if (init.containers.mayExist) await moveOwnersToList(to)
-    // Documents and code may be newer than the journal, but never older.
+    // Copy the trust documents and the code after the journal. They may be newer than the journal, but must never be older.
     await copyStore(directory, to, signal)
     for (const name of ['genesis', 'bundles'] as const) await copyFolder(from[name], to[name], signal)
-    // A candidate is left out, so a restored peer begins its trial anew.
+    // Copy only the current release of Instar, and not an update that is on trial. A restored peer starts that trial again.
     await mkdir(to.launcher, 0o700)
     await copyFile(from.currentRelease, to.currentRelease).catch(unlessMissing)
     await writeFile(join(to.root, indexName), JSON.stringify(index))
@@ -137,7 +137,7 @@ function programOf({ log, lineage, running }: Readonly<PeerState>): Program | un
   return lineage && classAt(log, lineage, running).upgrade.program
 }
 
-/** Does for the folder volumes what `beginStateBackup` does for the state. */
+/** Begins to copy the folder volumes, as `beginStateBackup` does for the state. Returns a function that finishes the copies. */
 async function beginVolumes(names: readonly string[], from: DataPaths, to: DataPaths, signal: AbortSignal) {
   const begun = new Map<string, () => Promise<BackedUpFolder | undefined>>()
   for (const name of names)
@@ -162,7 +162,10 @@ function assertNotReplicated(program: Program | undefined): void {
   )
 }
 
-/** The store and the audit log each notice if the other is older. So the copy repeats until no line was logged meanwhile. */
+/**
+ * Copies the store and the audit log so that they match, because each detects if the other is older. The copy is repeated until no line was
+ * logged during it.
+ */
 export async function copyStore({ paths, audit }: DataDirectory, to: DataPaths, signal: AbortSignal): Promise<void> {
   for (let copied = -1; copied !== audit.head().seq;) {
     copied = audit.head().seq

@@ -1,5 +1,6 @@
-// A restore never reopens what the operator has closed. So an existing peer keeps all its own settings, and those values that say what
-// the service and its callers may reach. The other values return with the data, which may depend on them.
+// A restore must not bring back access that the operator has removed since the backup. So an existing peer keeps all its own settings, and
+// the service's configuration values that control access, such as endpoints and mounts. The other values are restored, because the restored
+// data may depend on them.
 
 import { existsSync } from 'node:fs'
 import { copyFile, readFile } from 'node:fs/promises'
@@ -22,13 +23,19 @@ import type { BackupIndex } from './copy-peer.js'
 export interface SettingDifferences {
   readonly staying: readonly string[]
   readonly returning: readonly string[]
-  /** One sentence for each volume that returns to another folder. */
+  /** One sentence for each volume that the restore binds to a different folder. */
   readonly rebound: readonly string[]
-  /** The own databases of which the backup has no rows. The peer cannot know which of their rows are older, so it changes none (R26). */
+  /**
+   * The databases that only this peer's program uses, but whose rows are not in the backup. The peer cannot know which of their rows are
+   * older, so it changes none (R26).
+   */
   readonly uncoveredDatabases: readonly string[]
 }
 
-/** Writes the settings that stay into an unpacked backup. Also returns the volumes to restore, which lack those that are kept by now. */
+/**
+ * Writes the current settings that survive a restore into an unpacked backup, and returns the differences. Also returns the volumes to
+ * restore, without those that the operator has since marked as kept.
+ */
 export async function mergeSettings(
   present: DataPaths,
   unpacked: DataPaths,
@@ -66,7 +73,7 @@ function listOwnDatabases(values: Readonly<Record<string, unknown>>): string[] {
     .map(([name]) => name.slice('database.'.length))
 }
 
-/** Writes the present holds and policy into the journal of a backup. Returns the names of the rules that differ. */
+/** Writes the peer's current holds and policy into the journal of a backup. Returns the names of the rules that differ. */
 async function keepPolicy(present: DataPaths, unpacked: DataPaths): Promise<string[]> {
   const old = await readStoredStops(unpacked)
   const entries = carriedStops(await readStoredStops(present), old)
@@ -76,7 +83,10 @@ async function keepPolicy(present: DataPaths, unpacked: DataPaths): Promise<stri
   return differences({ policy: before?.set }, { policy: after?.set })
 }
 
-/** Returns the object in a file. Undefined if the file is missing or damaged. A later release may have written it, so no schema applies. */
+/**
+ * Reads a JSON object from a file. Returns undefined if the file is missing or damaged. The object is not validated, because a later
+ * release may have written it.
+ */
 export async function jsonIn(path: string): Promise<Record<string, unknown> | undefined> {
   return maybeParseJson((await readFile(path, 'utf8').catch(unlessMissing)) ?? '') as
     | Record<string, unknown>

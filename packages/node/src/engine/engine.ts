@@ -28,7 +28,7 @@ export interface EngineInit {
    */
   readonly perform: (effect: Effect) => void
   readonly onEntries?: (entries: readonly JournalEntry[]) => void
-  /** Runs after each input to the core. Announcements without an effect share one call, in the next turn of the event loop. */
+  /** Runs after each input to the core. Announcements that cause no effect are coalesced into one call, in the next turn of the event loop. */
   readonly onChange: () => void
   readonly wallMs: () => number
   /** Returns the monotonic time in milliseconds. */
@@ -126,7 +126,7 @@ export class Engine {
     const result = step(this.#state, { now: { wallMs: this.#init.wallMs(), monoMs: this.#init.monoMs() }, ...fact })
     this.#state = result.state
     this.#routes = undefined
-    // Most announcements only repeat the request for the wake-up that is already set.
+    // Fast path: most announcements produce only a `wake` effect for the timer that is already set.
     const isSameWake = this.#state.idleUntilMonoMs === idleUntilMonoMs
     if (fact.fact === 'announcement' && isSameWake && result.effects.every(({ effect }) => effect === 'wake'))
       return this.#reportChangeSoon()

@@ -9,14 +9,14 @@ import { descendantsOf } from '@instar/sandbox'
  * - `kill:before:<moment>` or `kill:after:<moment>` kills the peer. The moment is a phase (`transforming`), another journal entry
  *   (`joined`, `running`), or an action of the core (`switchHost`, `announce`). Append `@2` to limit the fault to version 2.
  * - `kill:before:<step>Instar` kills the peer at a step of an update of Instar, as in `commitInstar`.
- * - `kill:before:stage-<stage>` kills the peer when the switch to another host process reaches this stage. Without `@2`, that can
- *   be the switch at the peer's start.
+ * - `kill:before:stage-<stage>` kills the peer when the switch to another host process reaches this stage. Without `@2`, that can be the
+ *   switch at the peer's start.
  * - `kill-all:…` also kills the host processes, like a power cut (Linux only). After a plain `kill`, a host runs on for a moment and may
  *   finish its transform.
  * - `kill-hosts:…` kills only the host processes, once.
- * - `kill-host:after:command:<n>` kills the host process once: after it has stored its n-th command with a session, and before it answers.
+ * - `kill-host:after:command:<n>` kills the host process once: after it has stored its n-th command with a session, and before it responds.
  * - `hold:<phase>@<version>` delays all inputs to the core when the version first reaches this phase. The delay ends when the peer learns
- *   of a version, a halt or the end of a halt. The core handles that news first, so a test can deliver it during a very short phase.
+ *   of a version, a halt or the end of a halt. The core handles that event first, so a test can deliver it during a very short phase.
  *
  * Each triggered fault is reported on stderr.
  */
@@ -27,7 +27,7 @@ export class FaultInjector {
   #holds: readonly Hold[]
   #faults: readonly Fault[]
   #held: Fact[] | undefined
-  /** The version that the newest switch concerns. */
+  /** The version of the most recent host switch. */
   #switching: number | undefined
 
   constructor(words: readonly string[], acts: Acts) {
@@ -166,7 +166,7 @@ function killNow(victim: Victim, word: string): boolean {
     try {
       process.kill(pid, 'SIGKILL')
     } catch {
-      // The process has ended with its sandbox.
+      // The process has already exited, together with its sandbox.
     }
   if (victim !== 'hosts') process.kill(process.pid, 'SIGKILL')
   return true

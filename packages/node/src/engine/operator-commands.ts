@@ -23,7 +23,7 @@ export async function retireVersion(engine: Engine, version: number, isDryRun: b
   await engine.kept()
 }
 
-/** @throws InstarError `UnknownVersion` */
+/** Checks that the version is in this peer's version log. @throws InstarError `UnknownVersion` */
 export function assertKnown({ state: { log } }: Engine, version: number): void {
   if (version > log.length)
     throw new InstarError('UnknownVersion', `Version ${version} is not known here; the newest is ${log.length}.`)

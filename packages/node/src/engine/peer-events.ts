@@ -20,7 +20,7 @@ interface Events {
   readonly announcement: [statement: Announcement]
   /** `MemberWatch` has a new list. */
   readonly membersChanged: []
-  /** This peer shows another certificate from now on. */
+  /** This peer presents a different certificate from now on. */
   readonly certificateChanged: []
   readonly hostBroken: []
   /** A simulation object has failed because the database is damaged. */
@@ -42,7 +42,7 @@ interface Events {
 export class PeerEvents extends EventEmitter<{ [Name in keyof Events]: [...Events[Name]] }> {
   constructor() {
     super()
-    // Ten components follow the state, and so does each command that waits.
+    // Raise Node's limit of ten listeners. Ten components listen for state changes, and so does each operator command that waits.
     this.setMaxListeners(100)
   }
 }

@@ -38,7 +38,7 @@ export interface PerformInit {
   /** Measures the disk and memory of this machine. Never rejects. */
   readonly measure: () => Promise<MachineFacts>
   readonly cleaner: Cleaner
-  /** Returns a sentence if the data or Instar's own files are not as the peer left them. No failure is then blamed on a version. */
+  /** Returns a description of the problem if the data or Instar's own files were changed outside the peer. No failure is then blamed on a version. */
   readonly machineProblem: () => string | undefined
   readonly compactJournal: () => void
   readonly probe: (probe: Extract<Effect, { effect: 'probe' }>) => Promise<ProbeOutcome>
@@ -56,10 +56,7 @@ export interface PerformInit {
   readonly onPause: (version: number | undefined, pauseMs: number) => void
 }
 
-/**
- * Carries out the actions (effects) that the core has decided on (§11). Every action can safely be repeated. If the peer is stopping,
- * results are dropped.
- */
+/** Carries out the actions (effects) that the core has decided on (§11). Every action is idempotent. If the peer is stopping, results are dropped. */
 export class Performer {
   readonly #init: PerformInit
   /** The running actions that the core can cancel, by id. */
@@ -154,7 +151,7 @@ export class Performer {
       this.#done(id, { of: 'fetchBundle', ok: true })
       return
     }
-    // A stalled fetch ends. The core then announces that it is blocked, and fetches again if it still needs the bundle.
+    // Abort a fetch that has stalled. The core then announces that it is blocked, and fetches again if it still needs the bundle.
     const stall = new AbortController()
     const watch = setInterval(() => {
       const progress = exchange.progress().get(bundle)
@@ -187,7 +184,7 @@ export class Performer {
   }
 
   async #rehearse(id: number, plans: readonly HostPlan[], cancelled: AbortSignal): Promise<void> {
-    // The operator may have mended the problem by the time that the rehearsal has failed of it.
+    // Check for a machine problem before the rehearsal too. It may cause the rehearsal to fail, and be fixed before that failure is reported.
     const problem = this.#init.machineProblem()
     const signal = AbortSignal.any([this.#init.signal, cancelled])
     try {

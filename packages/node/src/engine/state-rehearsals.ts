@@ -24,7 +24,7 @@ import { readNow, wallMs } from '../clock.js'
 type Plans = Omit<RehearsedPlans, 'stateVersion'>
 
 export interface StateRehearsalsInit {
-  /** Returns a sentence if the data or Instar's own files are not as the peer left them. No failure is then blamed on a version. */
+  /** Returns a description of the problem if the data or Instar's own files were changed outside the peer. No failure is then blamed on a version. */
   readonly machineProblem: () => string | undefined
   readonly rehearse: (
     plans: Plans,
@@ -61,7 +61,7 @@ export class StateRehearsals {
    */
   async run(version: number, plans: Plans, signal: AbortSignal): Promise<StateRehearsalResult> {
     const other = this.#underWay
-    // A whole rehearsal can replace a sample, but not the other way round.
+    // A caller that wants a rehearsal on a sample of the state can join a complete rehearsal, but not the other way round.
     const canJoin = other?.chainId === plans.plan.object.chainId && (plans.isSample === true || !other.isSample)
     if (other !== undefined && (!canJoin || other.cancel.signal.aborted))
       return notNow(`The upgrade to version ${other.version} is being rehearsed: try again when that has ended.`)
@@ -104,7 +104,7 @@ export class StateRehearsals {
         this.#init.onProgress(version, progress)
       })
       .then(outcome => {
-        // A pass on the wrong data proves nothing either.
+        // With a machine problem, even a successful rehearsal is discarded, because it may have run on the wrong data.
         const problem = this.#init.machineProblem() ?? problemBefore
         return problem === undefined ? outcome : notNow(problem)
       })
@@ -147,7 +147,7 @@ export async function rehearseForOperator(
   const progress = engine.state.versions.get(version)
   const doubt = progress && inconclusiveWords(engine.state, progress)
   if (doubt !== undefined) throw new InstarError('TransformFailed', `Version ${version} is ${wholeWords(doubt)}.`)
-  // Only the core's copy of the count says which losses are accepted.
+  // Prefer the core's copy of the count report, because only that copy records which data losses are accepted.
   const count = result.report.count && (progress?.rehearsal.passed?.count ?? result.report.count)
   return { version, ...result.report, ...defined({ count }) }
 }

@@ -14,7 +14,10 @@ const stopsSchema = z
   })
   .partial()
 
-/** Reads the files of a stopped peer that contain its local stops. It skips what is damaged, because damage is a usual reason for a restore. */
+/**
+ * Reads the operator's local stops, such as holds, from the journal and the configuration file of a stopped peer. It skips damaged parts,
+ * because damage is a common reason for a restore.
+ */
 export async function readStoredStops({ journal, config }: DataPaths): Promise<StoredStops> {
   const bytes = (await readFile(journal).catch(unlessMissing)) ?? new Uint8Array()
   const file = maybeParseJson((await readFile(config, 'utf8').catch(unlessMissing)) ?? '') as

@@ -1,4 +1,5 @@
-// The only place that knows both drivers. A peer runs either a class or a program, and learns which from its first plan.
+// The only module that uses both the class driver and the program driver. A peer runs either a class or a program, and its first host plan
+// determines which.
 
 import type { HostPlan } from '@instar/core'
 import type { Driver } from '@instar/driver'
@@ -85,7 +86,10 @@ export function createDrivers(foundation: Foundation, { folderOf, members, ...sh
   return { launcher, watchdog, ports, volumes, containers, databaseWatch, failed, runner, sample, programs, driver }
 }
 
-/** Creates the sample of a class's queries. A peer of `instar dev` has none, because its author changes answers on purpose, and waits. */
+/**
+ * Creates the sample of a class's recent queries, which rehearsals replay. A peer of `instar dev` has none, because its author changes
+ * responses on purpose, and should not wait for a replay.
+ */
 export function createQuerySample({ config, input }: Foundation): QuerySample | undefined {
   if (!config.replay || config.dev !== undefined) return undefined
   return new QuerySample(monoMs, () => input({ fact: 'querySampled' }))

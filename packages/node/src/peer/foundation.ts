@@ -15,7 +15,7 @@ import { PeerEvents } from '../engine/peer-events.js'
 import { withLastingPort } from './lasting-port.js'
 
 export interface PartsInit extends FoundSandbox {
-  /** The folders with signing keys that the peer knows of. */
+  /** The known folders with signing keys. */
   readonly keys: readonly string[]
   readonly options: PeerOptions
   readonly config: PeerConfiguration
@@ -28,7 +28,7 @@ export interface PartsInit extends FoundSandbox {
   readonly signal: AbortSignal
 }
 
-/** The parts of a peer that all other parts need. */
+/** The components of a peer that all other components depend on, such as the engine, the overlay network and the event bus. */
 export type Foundation = Readonly<Awaited<ReturnType<typeof createFoundation>>>
 
 export async function createFoundation(init: PartsInit) {

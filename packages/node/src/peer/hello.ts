@@ -42,7 +42,10 @@ export function helloOf(
   }
 }
 
-/** Removes all that a hello says about members. A public peer of a private network sends the rest to callers without a credential. */
+/**
+ * Removes all information about members from a hello. A public peer of a private network sends this reduced hello to callers without a
+ * credential.
+ */
 export function withoutMembers({
   addresses: _,
   strangers: __,
@@ -53,7 +56,7 @@ export function withoutMembers({
   return rest
 }
 
-/** Returns the revoked peers that a hello names. If there are too many, it prefers those that were heard recently. */
+/** Returns the revoked peers to list in the hello. If there are too many, it prefers those whose announcements this peer has recently received. */
 export function revokedPeers({ state }: Engine, trusted: TrustState): string[] {
   const heard = state.roster
     .strangers()

@@ -54,12 +54,15 @@ export async function startHttp(settings: HttpSettings, parts: Parts): Promise<R
 
 /** Starts the listener for an HTTP or gRPC endpoint other than the main one. @throws InstarError PortInUse, BadConfig */
 export async function startEndpoint(endpoint: string, own: HttpSettings, parts: Parts): Promise<RunningListener> {
-  // The operator's rules for tokens and web pages hold for all endpoints.
+  // The operator's rules for tokens and web pages apply to all endpoints.
   const listener = new Listener({ ...listenerInit(parts, endpoint), settings: { ...parts.config.http, ...own } })
   return { url: await listener.start(), stop: () => listener.stop() }
 }
 
-/** Serves and refuses the calls of members' programs. The operator's rules for outside callers do not apply to them. */
+/**
+ * Creates the handlers that serve or refuse HTTP and gRPC calls from other members' programs. The operator's rules for outside callers do
+ * not apply to these calls.
+ */
 export function createMemberHttp(parts: Parts, kind: 'http' | 'grpc'): MemberProtocol {
   return {
     serve: endpoint =>
@@ -85,7 +88,7 @@ function listenerInit(parts: Parts, endpoint = mainEndpoint): Omit<ListenerInit,
     isGrpc,
     ...(endpoint !== mainEndpoint && { endpoint }),
     http2: {
-      // A peer that has just joined does not know its service yet. Its callers wait, whichever protocol they speak.
+      // A peer that has just joined does not know yet whether its service uses gRPC. So accept HTTP/2 too, and let callers of either protocol wait.
       isExpected: () => plan() === undefined || isGrpc(),
       serve: (socket, admission, init) => new GrpcConnection(socket, admission, init)
     },

@@ -6,8 +6,9 @@ import { onDisk, type DataPaths } from '@instar/disk'
 import { textOf } from '../storage/launcher-files.js'
 
 /**
- * Replaces port 0 in the first such address with the port of the last start, if that is free. An update restarts peers without their
- * operators. With new ports, tickets would stop working, and peers that restart together would lose each other.
+ * Replaces the first listen address with port 0 by one with the port of the previous start, if that port is free. An update of Instar
+ * restarts peers without their operators. If the ports changed, tickets would stop working, and peers that restart together could not find
+ * each other.
  */
 export async function withLastingPort(listen: readonly string[], { launcher }: DataPaths): Promise<readonly string[]> {
   const open = listen.find(each => each.endsWith('/tcp/0'))

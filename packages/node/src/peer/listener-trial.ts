@@ -11,20 +11,20 @@ import { contractMethod, encodeValue } from '@instar/simulator-runtime/codec'
 import type { Foundation } from './foundation.js'
 import type { ObjectParts } from './object-parts.js'
 
-/** The parts of a peer that the check of its listeners needs. */
+/** The components of a peer that are needed to health-check its listeners. */
 export type ListenerParts = Foundation &
   Pick<ObjectParts, 'access' | 'driver' | 'rpc'> & { readonly endpoints: EndpointListeners }
 
 type Target = Omit<CheckedListener, 'secret'>
 
-/** Sends the service's check through each bound listener. Returns a sentence about the first one that fails. */
+/** Sends the service's health check through each of the peer's listeners. Returns a message about the first listener that fails, or undefined. */
 export async function findBrokenListener(parts: ListenerParts): Promise<string | undefined> {
   const { engine, access, config, driver, signal } = parts
   const { log, lineage, running } = engine.state
   if (lineage === undefined) return undefined
   const at = classAt(log, lineage, running)
   const targets = at.upgrade.program === undefined ? await targetsOfClass(parts, at) : targetsOfProgram(parts, at)
-  // Most callers name no version. But the check must name one if it could otherwise reach an older contract.
+  // Send the check without a version, as most callers do. Name the running version only if the check could otherwise reach an older contract.
   const hasChoice =
     driver.lastServed()?.facades.length !== 1 || (config.http?.version ?? config.http?.versions) !== undefined
   const version = hasChoice ? running : undefined
@@ -39,7 +39,10 @@ export async function findBrokenListener(parts: ListenerParts): Promise<string |
   })
 }
 
-/** Asks for the contract as the client library does: with a token, and at a public peer also without one. */
+/**
+ * Requests the contract as the client library does: with a token, and at a public peer also without one. Returns a message if the request
+ * is refused.
+ */
 async function findRefusedClient(parts: ListenerParts, at: RunningClass, secret: string): Promise<string | undefined> {
   const { rpc, config, engine } = parts
   // The library cannot call a program without a contract, and the request would start a host process for it.
@@ -62,7 +65,10 @@ function facadeOf({ driver }: ListenerParts, { revision }: RunningClass) {
 
 type RunningClass = ReturnType<typeof classAt>
 
-/** The check of a program is the `ready` path of the endpoint, or else `/`. For gRPC, it is the health service. */
+/**
+ * Lists the health checks for a program's listeners. Each requests the endpoint's `ready` path, or else `/`. For gRPC, it calls the health
+ * service.
+ */
 function targetsOfProgram(
   { endpoints, serviceConfig }: ListenerParts,
   { upgrade: { program } }: RunningClass
@@ -78,7 +84,10 @@ function targetsOfProgram(
   })
 }
 
-/** The check of a class is its probe, or else a request for its contract, which the host process answers too. */
+/**
+ * Lists the health checks for a class's listeners. Each calls the class's probe, or else requests its contract, which also involves the
+ * host process.
+ */
 async function targetsOfClass(parts: ListenerParts, at: RunningClass): Promise<Target[]> {
   const { engine, endpoints, driver, signal } = parts
   const { className, revision } = at

@@ -8,7 +8,10 @@ import type { Foundation } from './foundation.js'
 /** For each kind of endpoint, a function that creates its protocol at the first use. */
 export type MemberProtocols = Record<ProxiedKind, () => Promise<MemberProtocol>>
 
-/** Creates the calls between members' programs. The listeners come after the driver, so they pass their protocols to `connect` later. */
+/**
+ * Creates the component that carries calls between members' programs. The listeners are created later than the driver, so they register
+ * their protocols afterwards with `connectMembers`.
+ */
 export function createMemberCalls(foundation: Foundation, watch: MemberWatch, health: HealthWatch) {
   const { config, directory, overlay, engine, events, log } = foundation
   let protocols: MemberProtocols | undefined
@@ -40,8 +43,9 @@ export function createMemberCalls(foundation: Foundation, watch: MemberWatch, he
 }
 
 /**
- * Returns the gate for members' TCP connections. The member of a cluster cannot become ready without the others, and may hand its work over
- * while it stops. So they reach a replicated program for as long as its port is open. Such a program never returns to older files.
+ * Creates the gate for TCP connections from other members. For a replicated program, it admits them whenever the program's port is open. A
+ * cluster member needs the others to become ready, and may hand over its work while it stops. This is safe, because a replicated program
+ * never rolls back to older files.
  */
 export function clusterGate(
   { engine }: Foundation,

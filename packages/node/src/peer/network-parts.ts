@@ -69,7 +69,8 @@ export async function createNetworkParts(foundation: Foundation) {
   const run = await RunRecord.open({
     store,
     log,
-    // Only admitted neighbours may correct the start time, because upgrades do not wait for a peer that started later.
+    // Correct the start time only by the clocks of admitted neighbours. The time must not be forged, because upgrades do not wait for a
+    // peer that started later.
     startedMs: () => wallMs() - monoMs() - (clocks.difference(isAdmitted)?.aheadMs ?? 0),
     id: randomBytes(8).toString('hex'),
     onChange: problem => {
@@ -156,7 +157,7 @@ export async function createNetworkParts(foundation: Foundation) {
     // This fails only if the peer stops.
     catchUp({ overlay, sync }, foundation.signal).catch(() => undefined)
   }
-  // The commit of an update of Instar lets the peer take the descriptors that need it.
+  // When an update of Instar is committed, fetch the descriptors that need the new release. The peer has ignored them during the trial.
   let wasOnTrial = false
   events.on('stateChanged', () => {
     const isOnTrial = previousRelease() !== undefined
@@ -172,7 +173,8 @@ export async function createNetworkParts(foundation: Foundation) {
     onOwnChange: () => {
       announcements.certificateChanged()
       events.emit('certificateChanged')
-      // The neighbours have withheld the descriptors of programs so far, and a private network takes a new certificate only by a sync.
+      // Sync now that this peer has a new certificate. Its neighbours have withheld the descriptors of programs so far, and in a private
+      // network they accept a new certificate only through a sync.
       fetchDescriptors()
     },
     pickPageSource: () => pickPageSource(announcements),

@@ -50,7 +50,8 @@ function createHostParts(foundation: Foundation, { run, trust, admission }: Netw
     engine.state.trusted.some(({ descriptor }) => Object.values(descriptor.instar?.files ?? {}).includes(bundle))
   const bundles = new BundleStore({
     directory: paths.bundles,
-    // A manifest can probe the content of this folder. Only authors who may run code outside the sandbox anyway get that chance.
+    // A crafted manifest could probe the content of the installation folder. So reuse its files only for updates of Instar, whose authors
+    // may run code outside the sandbox anyway.
     similarFolderOf: bundle => (config.selfUpdate && isUpdate(bundle) ? installationFolder : undefined),
     onDamaged: (bundle, detail) => {
       log.error({ bundle, detail }, 'a bundle is damaged on disk and is fetched again')
@@ -140,7 +141,7 @@ function createHostParts(foundation: Foundation, { run, trust, admission }: Netw
     onBuilt: (plan, revision) => input({ fact: 'simulationBuilt', plan: plan.plan, revision }),
     dieAfterCommand: faults?.hostDiesAfterCommand
   })
-  // The sandbox mounts a release read-only.
+  // The sandbox mounts a release read-only, so only a peer without a sandbox needs a writable folder.
   const folderOf = (bundle: string): Promise<string> =>
     bundles.programFolder(bundle, foundation.sandbox === undefined ? 'writable' : 'readOnly')
   const drivers = createDrivers(foundation, {
@@ -151,7 +152,7 @@ function createHostParts(foundation: Foundation, { run, trust, admission }: Netw
     tables: stateTables.whole
   })
   const driver: Driver = drivers.driver
-  // A program usually has no host.
+  // Take `serving` and `facades` from the driver, because a program usually has no host process to report them.
   const hostStats = async (): Promise<HostStats> => ({
     ...(await host.stats()),
     serving: driver.serving,
@@ -244,7 +245,8 @@ function createCallParts(foundation: Foundation, parts: NetworkParts, { host, ho
   })
   const filter: HelloFilter = (own, peer, theirs) => {
     if (credentials.mayKnow(peer) || (theirs !== undefined && access.hasCredential(peer, theirs))) return own
-    // A newcomer can call before it has the root, which says whether the network is private. It knows only the peers of its ticket then.
+    // A new peer may make a call before it has the root document, which says whether the network is private. Sending the full hello is safe
+    // then, because it knows only the peers in its ticket.
     if (!credentials.isPrivate() && credentials.ownFor(peer).certificate !== undefined) return own
     return config.public ? withoutMembers(own) : undefined
   }
@@ -265,7 +267,7 @@ function createCallParts(foundation: Foundation, parts: NetworkParts, { host, ho
     host: driver,
     plan: () => driver.lastServed()?.plan,
     forgetRuns: runs => host.forgetRuns(runs),
-    // Only Linux has a boot id. Elsewhere, each start of the peer may follow a power cut.
+    // A changed boot id signals a possible power cut. Only Linux has one, so on other systems use a new random id at each start.
     bootId: bootId() || randomUUID(),
     // If a call uses a version that this peer does not know, the caller must have its descriptor. Fetch it from the caller (R3).
     onHigherVersion: pullInBackground,
@@ -284,7 +286,7 @@ function createCallParts(foundation: Foundation, parts: NetworkParts, { host, ho
   })
   events.on('stale', runs => rpc.subscriptions.invalidate(runs))
   events.on('certificateChanged', () => rpc.sendHello())
-  // A client may have connected before its token was known here.
+  // Send the hello again, because a client may have connected before this peer knew its token.
   trust.onChange(({ role }) => {
     if (role === 'admission' && credentials.isPrivate()) rpc.addressesChanged()
   })

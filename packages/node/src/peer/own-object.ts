@@ -8,7 +8,7 @@ import type { Engine } from '../engine/engine.js'
 
 /** Options for all calls to a peer's own service. */
 export interface OwnObjectOptions {
-  /** A version that has the contract. By default, the peer finds the served contract with the same methods and types. */
+  /** A version that serves the contract to call. By default, the peer finds the served contract with the same methods and types. */
   readonly version?: number
   /** Time limit of each call and of the first result of `watch`, including retries. Default 10 s. */
   readonly deadlineMs?: number
@@ -22,7 +22,7 @@ interface OwnObjectInit {
   readonly signal: AbortSignal
 }
 
-/** Creates the stub of `peer.object`. Each attempt goes to a version that has the contract, so the stub outlasts patches. */
+/** Creates the stub that `peer.object` returns. Each attempt picks a version that serves the contract, so the stub keeps working after a patch. */
 export function createOwnObject<C extends Contract>(
   init: OwnObjectInit,
   contract: C,
@@ -31,7 +31,7 @@ export function createOwnObject<C extends Contract>(
   const { engine, rpc, signal } = init
   const { peer } = engine.state.config
   const className = contract.name
-  // The id stays, so that a later contract which looks the same does not break a running program.
+  // Resolve the contract's id only once. A later contract that looks the same would otherwise make the lookup ambiguous, and break a running program.
   let contractId: string | undefined
   const at = (): CalledClass => {
     if (engine.state.isWithoutService)
@@ -59,7 +59,10 @@ export function createOwnObject<C extends Contract>(
 
 const nameVersion = 'name its version with peer.object(contract, { version })'
 
-/** @throws CallError NotYet if the peer may serve the contract later, or InvalidInput if only a version can identify it */
+/**
+ * Returns the id of the contract that the caller means: that of the given version, or the served one with the same methods and types.
+ * @throws CallError NotYet if the peer may serve the contract later, or InvalidInput if only a version can identify it
+ */
 function findContractId({ engine, driver }: OwnObjectInit, contract: Contract, version: number | undefined): string {
   const { log } = engine.state
   const className = contract.name
@@ -90,7 +93,10 @@ function notYet(message: string): CallError {
   return new CallError('NotYet', { message, retryAfterMs: 100 })
 }
 
-/** Prefers the newest committed version, because no rollback takes it away. If none is served, the router's refusal gives the reason. */
+/**
+ * Chooses the version to call. It prefers the newest committed one, because a rollback cannot remove it. If no version is served, it still
+ * returns one, so that the router's error tells the caller why.
+ */
 function chooseVersion(engine: OwnObjectInit['engine'], className: string, contractId: string): CalledClass {
   const versions = versionsWithContract(engine.state.log, className, contractId)
   const { entries } = engine.routes()

@@ -12,7 +12,7 @@ export type Parts = Awaited<ReturnType<typeof createParts>>
  */
 export async function createParts(init: PartsInit) {
   // Each part depends only on the parts created before it. To reach a later part, it emits an event (peer-events.ts), or uses `connect` if
-  // it needs an answer.
+  // it needs a return value.
   const foundation = await createFoundation(init)
   const network = await createNetworkParts(foundation)
   const object = createObjectParts(foundation, network)

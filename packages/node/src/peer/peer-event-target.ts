@@ -1,5 +1,5 @@
-// The events of an embedded peer. They follow from the peer's state, like those of the command `notify`. The peer compares states only
-// while a listener exists, and calls listeners outside the engine's step.
+// The events of a peer that is embedded in an application. They are derived from the peer's state, like the events of the `notify` command.
+// The peer compares states only while a listener exists, and calls listeners outside the engine's step.
 
 import { isDeepStrictEqual } from 'node:util'
 import { classAt, messageOf, type PeerState } from '@instar/core'
@@ -30,7 +30,7 @@ export interface NetworkMember extends Member {
 export interface PeerEventMap {
   /** The peer has verified a new version, which may also be one for another class or channel. */
   'version:discover': CustomEvent<VersionChange>
-  /** The version waits for the operator, or for its time. */
+  /** The version waits for the operator, or for its scheduled time. */
   'version:wait': CustomEvent<VersionChange>
   /** The service now runs this version, after an upgrade or after joining. */
   'version:switch': CustomEvent<VersionChange>
@@ -38,7 +38,7 @@ export interface PeerEventMap {
   'version:commit': CustomEvent<VersionChange>
   /** The version has failed, before or after the switch. */
   'version:fail': CustomEvent<VersionChange>
-  /** The service has left this version for an earlier one. */
+  /** The service has rolled back from this version to an earlier one. */
   'version:rollback': CustomEvent<VersionChange>
   /** The peer no longer serves this version. */
   'version:retire': CustomEvent<VersionChange>
@@ -68,7 +68,7 @@ export class PeerEventTarget extends TypedEventEmitter<PeerEventMap> {
   readonly #sources: EventSources
   readonly #guarded = new WeakMap<object, (event: Event) => void>()
   #isStarted = false
-  /** The versions and members at the last comparison. Each is undefined without a listener. */
+  /** The versions and members at the last comparison. Each is undefined while its events have no listener. */
   #versions: { readonly position: Position; readonly reported: Reported } | undefined
   #members: ReadonlyMap<string, NetworkMember> | undefined
 
@@ -114,7 +114,7 @@ export class PeerEventTarget extends TypedEventEmitter<PeerEventMap> {
     super.removeEventListener(type, listener && (this.#guarded.get(listener) ?? listener), options)
   }
 
-  /** Call it once the core has its stored state, whose restoration is no event. @hidden */
+  /** Starts dispatching events. Call it after the core has restored its stored state, so that the restoration causes no events. @hidden */
   protected startEvents(): void {
     this.#isStarted = true
     this.#maybeBeginComparing()
@@ -149,7 +149,7 @@ export class PeerEventTarget extends TypedEventEmitter<PeerEventMap> {
     return types.some(type => this.listenerCount(type) > 0)
   }
 
-  /** Waits for the journal, so that a crash cannot take a reported commit back. */
+  /** Dispatches events only after the journal is written, so that a crash cannot undo a commit that was already reported. */
   #dispatch(found: readonly Found[]): void {
     if (found.length === 0) return
     void this.#sources.engine.settled().then(() => {

@@ -25,9 +25,12 @@ import { assertSameClass } from './same-class.js'
 import { awaitHeadStart, loadedFirstMax, maybeStartService } from './serve-first.js'
 import { sandboxWarnings } from '../operator/status/upgrade-warnings.js'
 
-/** Clients can wait for the process to exit. If it is still alive this long after the peer has stopped, they are answered anyway. */
+/** Clients can wait for the process to exit. If it is still alive this long after the peer has stopped, their responses are completed anyway. */
 const releaseMs = 10_000
-/** Systemd kills the peer after ten minutes, and the program needs time to save its data too. */
+/**
+ * The longest time that a stop waits for a first start to end. Systemd kills the peer after ten minutes, and the program also needs time to
+ * save its data.
+ */
 const firstStartWaitMsMax = 300_000
 const fewCallsPerSecond = 100
 
@@ -108,7 +111,7 @@ export class Peer extends PeerEventTarget {
     parts.events.on('stopRequested', () => void this.stop())
     parts.events.on('restartRequested', () => {
       if (this.#ending !== undefined) return
-      // `stopped` reports the error.
+      // Ignore the error here, because the promise `stopped` reports it.
       this.stop().catch(() => undefined)
       this.#wantsRestart = true
     })
@@ -136,7 +139,7 @@ export class Peer extends PeerEventTarget {
     this.#wantsRestart = false
     this.#ending ??= this.#stopParts()
       // Clients that requested the stop are waiting for this process to exit. If the process keeps running after the peer has stopped,
-      // answer them after a delay.
+      // complete their responses after a delay.
       .finally(() => setTimeout(() => this.#parts.server.release(), releaseMs).unref())
       .then(
         () => this.#stopped.resolve(undefined),
@@ -181,7 +184,7 @@ export class Peer extends PeerEventTarget {
     return exchange.progress().size > 0 || [...engine.state.versions.values()].some(({ phase }) => isSwitching(phase))
   }
 
-  /** Whether the peer knows many members, and gets few calls. Most of its work then concerns the roster. */
+  /** Whether the peer knows many members and gets few calls, so that most of its work is processing their announcements. */
   isMostlyGossiping(): boolean {
     const { roster, callsPerSecond } = this.#parts.engine.state
     return roster.size > loadedFirstMax && callsPerSecond < fewCallsPerSecond
@@ -272,7 +275,10 @@ export class Peer extends PeerEventTarget {
     )
   }
 
-  /** Among many members, the service answers during the load of the roster. So start each reader of the roster after this method. */
+  /**
+   * Starts the core and loads the roster. In a large network, the service already serves calls while the roster loads. So start every
+   * component that reads the roster after this method.
+   */
   async #startCoreWithRoster(): Promise<void> {
     const parts = this.#parts
     if (!(await parts.directory.store.hasMoreAnnouncementsThan(loadedFirstMax))) {
@@ -280,7 +286,7 @@ export class Peer extends PeerEventTarget {
       return this.#startCore({ isLoadingRoster: false })
     }
     await this.#startCore({ isLoadingRoster: true })
-    // Without the socket, a command would report that no peer is running.
+    // Open the control socket before the slow load. Otherwise an `instar` command would report that no peer is running.
     await parts.server.start(this.#starting)
     if (await maybeStartService(parts)) {
       await this.#maybeStartListeners()
@@ -312,7 +318,8 @@ export class Peer extends PeerEventTarget {
 
   #followNeighbours(): void {
     const { overlay, engine, sync, rpc, events } = this.#parts
-    // A neighbour counts only after a sync. Before that, a peer that was cut off still takes all others for silent, and knows no new halt.
+    // Report a neighbour to the core only after a sync with it. Before that, a peer that was cut off still considers all others silent, and
+    // may have missed a halt.
     const synced = new Set<string>()
     const report = (): void => {
       if (!this.#stopping.signal.aborted) engine.input({ fact: 'neighbours', peers: [...synced] })
@@ -367,7 +374,10 @@ export class Peer extends PeerEventTarget {
     if (this.#stopping.signal.aborted) throw new InstarError('Stopped', 'The peer was stopped while it started.')
   }
 
-  /** The service keeps serving meanwhile. An earlier stop could leave its data half migrated (R25). */
+  /**
+   * Delays the peer's stop until the service's first start has ended, while the service keeps serving. An earlier stop could leave its data
+   * half migrated (R25).
+   */
   async #awaitFirstStart(): Promise<void> {
     const { log, programs, engine } = this.#parts
     log.warn(`the peer stops later, because ${firstStartWait.words}`)
@@ -375,7 +385,7 @@ export class Peer extends PeerEventTarget {
       log.warn('the peer stops within a first start, so its next start asks the operator to check the data')
       engine.input({ fact: 'firstStartEnded', version: engine.state.running, outcome: 'stopped' })
     })
-    // After a failed write, the journal still shows an unfinished first start.
+    // Ignore a failed write. The journal then still shows an unfinished first start, which is safe.
     await engine.settled().catch(() => undefined)
   }
 

@@ -19,7 +19,7 @@ export interface PeerReset {
   readonly moved: readonly string[]
   /** The folder that the peer had adopted in place. Its files stay there, and the peer no longer uses them. */
   readonly adopted: string | undefined
-  /** The options for public access that the peer has forgotten, such as `--http-public`. */
+  /** The options for public access that the reset has removed, such as `--http-public`. */
   readonly closed: readonly string[]
   /** Whether the peer joins through a neighbour at its next start. If it knows no other peer, it starts alone with version 1. */
   readonly joinsAsNewcomer: boolean
@@ -47,7 +47,7 @@ export async function resetPeer({ dataDirectory, now = Date.now }: ResetInit): P
   }
 
   return closing(await openDataDirectory(dataDirectory, { now }), async ({ paths, store, audit, identity }) => {
-    // The service's logins are part of its state. Without them, the first visitor could take the service over.
+    // Disable public access, because the reset removes the service's logins with its state. Otherwise the first visitor could take over the service.
     const closed = [...(await closePublicAccess(paths.config)), ...(await closeEndpoints(paths.serviceConfig))]
     const adopted = findBinding(paths.state)?.folder
     const at = new Date(now())
@@ -78,7 +78,10 @@ function lastRun(journal: readonly JournalEntry[]): number | undefined {
   return last?.type === 'reset' ? last.ran : last?.version
 }
 
-/** Sets the journal aside, and replaces it in one step, so that a kill loses no local stop. Returns whether there was a journal. */
+/**
+ * Copies the journal to the folder `aside`, and replaces it atomically, so that a kill cannot lose a local stop such as a hold. Returns
+ * whether there was a journal.
+ */
 async function replaceJournal(path: string, entries: readonly JournalEntry[], aside: string): Promise<boolean> {
   const wasThere = await isThere(path)
   if (wasThere) {
@@ -106,7 +109,7 @@ async function closeEndpoints(path: string): Promise<string[]> {
   return unset
 }
 
-/** @returns false if the path does not exist */
+/** Moves a file or folder into `folder`. @returns false if the path does not exist */
 async function moveInto(folder: string, path: string): Promise<boolean> {
   try {
     await rename(path, join(folder, basename(path)))

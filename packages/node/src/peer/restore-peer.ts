@@ -143,7 +143,7 @@ async function settled({ peer, config, seed, directory, journal, tables, nowMs }
   return { state, entries }
 }
 
-/** Refuses an old state of a program that lacks a part, before the journal records the restore. */
+/** Throws if a part of a program's old state is missing. Call it before the journal records the restore. */
 async function assertComplete(
   { paths }: DataDirectory,
   { generation }: OldState,

@@ -8,8 +8,8 @@ import type { PeerConfiguration } from '../operator/settings/options.js'
 import type { Journal } from '../storage/journal.js'
 
 /**
- * Refuses another class for a peer that has joined, because the peer would keep running its own. A later name of that class is accepted.
- *
+ * Throws if a peer that has already joined is started with another class, because it would keep running its original class. A name that an
+ * upgrade has given to that class is accepted.
  * @throws InstarError BadInput
  */
 export async function assertSameClass(
@@ -28,7 +28,8 @@ export async function assertSameClass(
     .flatMap(each => (each.verdict === 'accept' ? each.value.classes : []))
   const names = new Set([first])
   for (const { oldClass, newClass } of upgrades) if (oldClass !== undefined && names.has(oldClass)) names.add(newClass)
-  // During a key rotation, the peer may trust no version. It must still be able to start under a later name.
+  // Skip the check if the peer trusts no version, which can happen during a key rotation. It must still be able to start with a later name
+  // of its class.
   if (names.has(askedClass) || upgrades.length === 0) return
   throw new InstarError(
     'BadInput',

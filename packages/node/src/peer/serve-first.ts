@@ -1,5 +1,5 @@
-// Among many members, the service starts before the stored roster is loaded (§11). All readers of the roster start after the load: the
-// lifecycle rules, the network, the control API, the events, and a service that reads the members.
+// In a large network, the service starts before the stored roster is loaded (§11). Everything that reads the roster starts after the load:
+// the lifecycle rules, the network, the control API, the events, and a service that reads the members.
 
 import { readFile } from 'node:fs/promises'
 import { setTimeout as delay } from 'node:timers/promises'
@@ -15,28 +15,35 @@ import type { Parts } from './parts.js'
 
 /** A roster of up to this many members is loaded before the service starts, because that takes less time than the start of a host. */
 export const loadedFirstMax = 200
-/** The load leaves the processor to a starting service for this long. A slow program must not keep its peer from the network. */
+/**
+ * The longest time that the roster load waits for the service to start, so that they do not compete for the CPU. The limit keeps a slow
+ * program from delaying its peer's connection to the network.
+ */
 const headStartMs = 10_000
-/** The calls that have waited for the service get this long before the load begins. */
+/** After the service has started, the roster load waits this long, so that queued calls are served first. */
 const heldCallsMs = 250
 
 /** Matches `.members`, `['members']` and a destructuring, but not the export `members:()=>…` that each bundle has from Zod. */
 const membersAccess = /(?:\.\s*|\[\s*["'`])members\b|[{,]\s*members\s*(?::\s*[\w$]+\s*)?[,}]/
 
-/** Begins to start the service if it needs neither a decision nor the members. Returns whether it has begun. */
+/**
+ * Begins to start the service before the roster is loaded, if the start needs no decision of the core and the service does not read the
+ * members. Returns whether the start has begun.
+ */
 export async function maybeStartService({ engine, bundles }: Pick<Parts, 'engine' | 'bundles'>): Promise<boolean> {
   const plan = findEarlyPlan(engine.state)
   if (plan === undefined) return false
   const textOf = async (code: CodeRef): Promise<string> => readFile(await bundles.modulePath(code), 'latin1')
-  // The ordinary start reports a damaged bundle, and fetches it again.
+  // If a bundle cannot be read, skip the early start. The normal start then reports the damaged bundle, and fetches it again.
   if (await mayReadMembers(plan, textOf).catch(() => true)) return false
   engine.input({ fact: 'serveFirst' })
   return engine.state.host.switching !== undefined
 }
 
 /**
- * Whether a service may use `{members}` or `ctx.members`. The latter cannot wait, and no descriptor declares it, so this function searches
- * the code. A false match only delays the start. After a missed one, `ctx.members` throws until the roster is loaded.
+ * Whether a service may use `{members}` or `ctx.members`. No descriptor declares the use of `ctx.members`, and it cannot wait for the
+ * roster, so this function searches the code for it. A false positive only delays the start. After a false negative, `ctx.members` throws
+ * until the roster is loaded.
  */
 export async function mayReadMembers(plan: HostPlan, textOf: (code: CodeRef) => Promise<string>): Promise<boolean> {
   if (programsOfPlan(plan).some(program => membersPlaceholdersOf(program).length > 0)) return true
@@ -44,7 +51,7 @@ export async function mayReadMembers(plan: HostPlan, textOf: (code: CodeRef) => 
   return texts.some(text => membersAccess.test(text))
 }
 
-/** Resolves when the service has started or failed, when its head start is over, or when the peer stops. */
+/** Resolves when the service has started or failed, after `waitMs` at the latest, or when the peer stops. */
 export async function awaitHeadStart(
   { engine, events, signal }: Pick<Parts, 'engine' | 'events' | 'signal'>,
   waitMs = headStartMs

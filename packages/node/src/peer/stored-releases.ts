@@ -8,7 +8,7 @@ import type { StoredConfig } from '../operator/settings/stored-config.js'
 import { readGenesisSeed } from '../storage/genesis-seed.js'
 import { textOf } from '../storage/launcher-files.js'
 
-/** Where a peer stands in the version log. A field is undefined until the peer has chosen it. */
+/** A peer's class, channel and versions, which together give its position in the version log. A field is undefined until the peer has chosen it. */
 export interface PeerPosition {
   readonly className?: string | undefined
   readonly channel?: string | undefined
@@ -29,7 +29,7 @@ export async function loadStoredReleases(
   const paths = dataPaths(dataDirectory)
   const stored = await loadTrustDocuments(dataDirectory)
   const seed = stored.length === 0 ? await readGenesisSeed(dataDirectory) : undefined
-  // A later release may have written the file, so no schema applies.
+  // Do not validate `config.json` against the schema, because a later release may have written it.
   const config = maybeParseJson(await textOf(paths.config)) as StoredConfig | undefined
   const network = config?.network ?? seed?.network
   if (network === undefined) return undefined

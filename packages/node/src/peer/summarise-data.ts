@@ -10,8 +10,9 @@ import { Journal } from '../storage/journal.js'
 import { coreConfig } from './facts.js'
 
 /**
- * Opens the configuration, the store and the journal of a stopped peer, and starts nothing. Returns one line with what this release has
- * understood. Releases compare these lines before an update, so their form can never change.
+ * Opens the configuration, the store and the journal of a stopped peer, and starts nothing. Returns one line with the running version and
+ * the halts that this release of Instar finds there. The old and the new release compare their lines before an update, so the format must
+ * never change.
  *
  * @throws InstarError like `createPeer`
  */

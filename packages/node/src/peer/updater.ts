@@ -30,11 +30,14 @@ type UpdaterInit = ListenerParts & Pick<ObjectParts, 'bundles' | 'health'>
 type Candidate = Extract<UpdateTask, { readonly bundle: string }>
 
 const heartbeatMs = 1000
-/** The least time for the download that proves a candidate. It grows with `updateSilenceMs`. */
+/**
+ * The minimum timeout of the test download, which shows that a candidate release can still fetch updates. The timeout grows with
+ * `updateSilenceMs`.
+ */
 const fetchMsMin = 30_000
 const rehearsalMsMax = 600_000
 
-/** Carries out the core's steps of an update of Instar, and keeps the launcher's files. */
+/** Carries out the steps of an update of Instar that the core orders, and maintains the launcher's files. */
 export class Updater {
   readonly #init: UpdaterInit
   readonly #paths: DataPaths & Readonly<Record<'attempts' | 'ping' | 'previous' | 'starting' | 'work', string>>
@@ -61,7 +64,7 @@ export class Updater {
     })
   }
 
-  /** Reads what the launcher has done. */
+  /** Reads the launcher's files, to find out which release is on trial and whether a release has failed to start. */
   async launch(): Promise<Launch> {
     const paths = [this.#paths.candidate, this.#paths.currentRelease, this.#paths.previous]
     const [candidate, current, previous] = await Promise.all(paths.map(deliveredIn))
@@ -80,7 +83,10 @@ export class Updater {
     return (await textOf(this.#paths.starting)) === 'fallback'
   }
 
-  /** Call this when the peer has started. The journal then holds the failure of a release that the launcher has given up, so its files can go. */
+  /**
+   * Call this when the peer has started. If the launcher has given up a release, the journal has recorded that failure by then, so this
+   * method can delete the launcher's files about it.
+   */
   async start(): Promise<void> {
     const { candidate, currentRelease, previous, starting, attempts, ping, work } = this.#paths
     const { options, log } = this.#init
@@ -120,7 +126,7 @@ export class Updater {
     })
   }
 
-  /** Returns a cause if the candidate is at fault, and throws if a retry may help. */
+  /** Runs one step of an update. Returns a failure reason if the candidate release is at fault, and throws if a retry may help. */
   async #run(task: UpdateTask): Promise<Reason | undefined> {
     const { candidate, launcher, work } = this.#paths
     switch (task.step) {
@@ -146,7 +152,10 @@ export class Updater {
     return undefined
   }
 
-  /** Lets the candidate open a copy of the data. This release then opens the same copy, which shows that the peer could return. */
+  /**
+   * Lets the candidate release open a copy of the peer's data. The running release then opens the same copy, which shows that a rollback
+   * would work.
+   */
   async #rehearse(task: Candidate): Promise<Reason | undefined> {
     const { bundles, signal, config } = this.#init
     const command = join(await bundles.programFolder(task.bundle), 'bin/instar')
@@ -168,7 +177,8 @@ export class Updater {
         : toReason('writesNewerData', `it writes data that Instar ${instarVersion} cannot read: ${after}`)
     } catch (thrown) {
       const { syscall, killed, stderr = '' } = thrown as { syscall?: string; killed?: boolean; stderr?: string }
-      // No process could be created, for example on a disk that is mounted with `noexec`.
+      // A failed system call or a full disk is not the candidate's fault, so throw to retry. An example is a disk mounted with `noexec`, on
+      // which no process can start.
       if (syscall !== undefined || isDiskFull(copy.root)) throw thrown
       const line =
         killed === true
@@ -190,7 +200,10 @@ export class Updater {
     return copy
   }
 
-  /** The peer's last announcement says that it tries the update, so it keeps its place in the waves while it is silent. */
+  /**
+   * Restarts the peer with the candidate release. Its last announcement says that it is trying the update, so it keeps its position in the
+   * waves while it is silent.
+   */
   async #restart(task: Candidate): Promise<void> {
     const { bundles, events, signal } = this.#init
     const problem = installationProblem()
@@ -204,13 +217,16 @@ export class Updater {
   }
 
   #describe(task: Candidate): string {
-    // A start checks the whole state, so it can take long.
+    // Allow twice the duration of the last start in addition, because a start verifies the whole state and can be slow.
     const silenceMs = this.#init.config.timing.updateSilenceMs + 2 * (this.#startMs ?? 0)
     const silenceSeconds = Math.ceil(silenceMs / 1000)
     return encodeDelivered({ ...task, silenceSeconds, platform: thisPlatform, previous: instarVersion })
   }
 
-  /** Runs the code that a repair would need: downloads a bundle into an empty store, and prepares a rehearsal. */
+  /**
+   * Checks that the candidate release could install a later repair of itself. It downloads a bundle into an empty store, and prepares a
+   * rehearsal.
+   */
   async #prove(sources: Extract<UpdateTask, { readonly step: 'prove' }>['sources']): Promise<Reason | undefined> {
     const { overlay } = this.#init
     await removeDirectory(this.#paths.work)
@@ -252,7 +268,8 @@ export class Updater {
     await rm(attempts, { force: true })
     await syncPath(launcher)
     clearInterval(this.#heartbeat)
-    // The rename was the commit. If the disk is full now, the next start writes the mark.
+    // Ignore errors, because the rename has already committed the update. If the disk is full now, the next start records the release in
+    // the data directory.
     await markRelease(root).catch(() => undefined)
   }
 }

@@ -1,5 +1,6 @@
-// A page can stay open after its release has ended, and the core does not remember which releases have run. So the peer lists them in a
-// file beside the bundles. The file appears with the first release that has assets. Losing it only makes old pages need a reload.
+// A browser tab can keep loading the assets of a release after the peer has stopped running that release. The core does not remember which
+// releases have run, so the peer lists them in a file beside the bundles. The peer creates the file for the first release that has assets.
+// If the file is lost, old tabs only need a reload.
 
 import { hash } from 'node:crypto'
 import { readFileSync } from 'node:fs'
@@ -23,12 +24,12 @@ import type { Logger } from 'pino'
 
 /** How long a peer serves the assets of a release after it has stopped running that release. */
 export const assetRetentionMs = 7 * 86_400_000
-/** The maximum number of earlier releases whose assets a peer keeps for open pages. */
+/** The maximum number of earlier releases whose web assets a peer keeps for browser tabs that are still open. */
 export const assetReleasesMax = 20
 
 interface AssetReleasesInit {
   readonly state: () => Readonly<PeerState>
-  /** Returns a new object whenever the state has changed. */
+  /** Returns the routing table. It is a new object after each change of the state, so its identity can serve as a cache key. */
   readonly routes: () => Routes
   readonly bundles: Pick<BundleStore, 'has' | 'folderOf' | 'modulePath'>
   /** The folder of the bundles. */
@@ -39,14 +40,14 @@ interface AssetReleasesInit {
 
 /** A release with assets. */
 interface Release {
-  /** The version that has brought the code. */
+  /** The version that introduced the code in this bundle. */
   readonly version: number
   readonly bundle: string
   /** When the peer stopped running the release. */
   readonly endedMs?: number
 }
 
-/** Decides which releases' assets this peer serves and keeps. */
+/** Decides for which releases this peer serves and keeps web assets, such as pages and scripts. */
 export class AssetReleases {
   readonly #init: AssetReleasesInit
   readonly #file: string
@@ -63,7 +64,7 @@ export class AssetReleases {
     this.#ran = loadReleases(this.#file)
   }
 
-  /** Records which release runs. Call it after each change of the state. */
+  /** Records which release is running now. Call it after each change of the peer's state. */
   recordRunning(): void {
     const { state, wallMs, log } = this.#init
     if (state().lineage === undefined) return
@@ -81,12 +82,12 @@ export class AssetReleases {
     )
   }
 
-  /** Resolves when the list is on disk. */
+  /** Resolves when all pending writes of the release list are on disk. */
   flush(): Promise<void> {
     return this.#inTurn(() => undefined)
   }
 
-  /** Returns the bundles that the cleaner must keep for open pages. */
+  /** Returns the bundles that the cleaner must keep, because open browser tabs may still load their assets. */
   neededBundles(): string[] {
     return this.#retained().map(each => each.bundle)
   }
@@ -106,7 +107,7 @@ export class AssetReleases {
     for (const bundle of this.#loaded.keys()) if (!bundles.has(bundle)) this.#loaded.delete(bundle)
     if (bundles.size === 0) return undefined
     const load = (release: Release | undefined): AssetSet | undefined => {
-      // A peer goes on running a halted release that it has committed, and its users need the page.
+      // A peer keeps running a release that was halted after the commit, so the peer must still serve that release's assets.
       const isRunning = isSameRelease(release, byVersion.get(running))
       return release && (isRunning || !this.#init.state().halted.has(release.version)) ? this.#load(release) : undefined
     }
@@ -117,7 +118,10 @@ export class AssetReleases {
     }
   }
 
-  /** Returns the release of each served version. An old version gets the last patch of its contract, as its calls do. */
+  /**
+   * Maps each served version to the release that supplies its assets. For an old version, that is the last patch with the same contract,
+   * just as for calls.
+   */
   #servedReleases({ entries }: Routes): Map<number, Release> {
     const state = this.#init.state()
     const own = entries.filter(
@@ -148,7 +152,7 @@ export class AssetReleases {
 
   #load({ version, bundle }: Release): AssetSet | undefined {
     const { state, bundles, log } = this.#init
-    // After a fork, the number can belong to another release (§6).
+    // After a fork is resolved, the same version number can belong to another release (§6).
     const upgrade = state().log[version - 1]?.descriptor.classes.find(each => each.bundle === bundle)
     if (upgrade === undefined || !bundles.has(bundle)) return undefined
     if (this.#loaded.has(bundle)) return this.#loaded.get(bundle)
@@ -163,7 +167,7 @@ export class AssetReleases {
     }
   }
 
-  /** Lets the store verify a bundle. The store itself reports any damage, so its error needs no handling here. */
+  /** Asks the bundle store to verify a bundle. The store reports any damage itself, so this method ignores the result. */
   #verify(bundle: string): void {
     if (this.#verifying.has(bundle)) return
     this.#verifying.add(bundle)
@@ -176,7 +180,7 @@ function isSameRelease(a: Release | undefined, b: Release | undefined): boolean 
   return a?.version === b?.version && a?.bundle === b?.bundle
 }
 
-/** Reads synchronously, because routing is synchronous. This happens once for each release. */
+/** Reads and verifies the asset index of a bundle, once for each release. The reads are synchronous, because routing is synchronous. */
 function loadAssetSet(bundleFolder: string, className: string, onDamaged: () => void): AssetSet {
   const manifest = JSON.parse(readFileSync(join(bundleFolder, 'manifest.json'), 'utf8')) as Manifest
   const bytes = readFileSync(join(bundleFolder, 'files', assetIndexPath))

@@ -47,7 +47,7 @@ export interface CleanerInit {
   readonly scratch: ScratchFolder
   readonly wallMs: () => number
   readonly log: Pick<Logger, 'info' | 'warn'>
-  /** Returns the bundles whose assets open pages may still load. They stay, although the core does not need them. */
+  /** Returns the bundles whose assets open browser tabs may still load. The cleaner keeps these bundles, although the core does not need them. */
   readonly neededByPages: () => readonly string[]
   /** Runs after every cleanup, and receives the old states that still exist. */
   readonly onStates: (states: readonly OldState[]) => void
@@ -67,8 +67,8 @@ const youngMs = 3_600_000
 export class Cleaner {
   readonly #init: CleanerInit
   /**
-   * This file stores the time at which each bundle became unused, so that a restart does not reset the retention period. Losing it only
-   * delays the removal of bundles.
+   * The path of the file that stores when each bundle became unused, so that a restart does not reset the retention period. Losing the file
+   * only delays the removal of bundles.
    */
   readonly #unneededFile: string
   #neededAgain = new Set<string>()
@@ -169,7 +169,10 @@ export class Cleaner {
       }))
   }
 
-  /** @returns the reason why the item could not be removed, or undefined on success */
+  /**
+   * Removes an unneeded bundle or file.
+   * @returns the reason why the item could not be removed, or undefined on success
+   */
   async #remove({ kind, name }: LeftOver): Promise<string | undefined> {
     const { bundles, paths, log } = this.#init
     try {
@@ -229,11 +232,12 @@ export class Cleaner {
   }
 }
 
-/** Returns a human-readable description of an old state. */
+/** Converts an old state to a disk item whose name gives the version and the date. */
 export function toFound({ version, sinceMs, bytes }: OldState): Found {
   return { kind: 'state', name: `version ${version}, left at ${new Date(sinceMs).toISOString()}`, bytes }
 }
 
+/** Returns the size of a file, or the total size of a folder. Returns 0 for a missing path, and for a folder with too many files to scan. */
 export async function bytesAt(path: string): Promise<number> {
   const found = await lstat(path).catch(() => undefined)
   if (found?.isDirectory() !== true) return found?.size ?? 0

@@ -17,7 +17,7 @@ import type { Logger } from 'pino'
 
 export interface DataWatchInit {
   readonly stateDirectory: string
-  /** Stops the service. Runs again and again while the problem lasts. */
+  /** Stops the service. The monitor calls it at every check for as long as the problem lasts. */
   readonly onProblem: (problem: string) => Promise<void>
   /** Runs when `isDiskFull` has changed. */
   readonly onDiskChange: () => void
@@ -27,12 +27,18 @@ export interface DataWatchInit {
 }
 
 const lookEveryMs = 1000
-/** After a crash, the peer recognizes a copy only if the copy is older than the last stamp. */
+/**
+ * How often the peer writes a new stamp (a growing counter) into its data. After a crash, the peer detects a restored copy only if the copy
+ * is older than the last stamp.
+ */
 const stampEveryMs = 60_000
 
-/** Stamps the data of a running peer, and notices when the data is missing or was replaced by a copy. */
+/**
+ * Periodically writes a stamp (a growing counter) into the data of a running peer, and detects when the data is missing or was replaced by
+ * a copy.
+ */
 export class DataWatch {
-  /** Whether the peer's own disk was full at the last look. */
+  /** Whether the peer's own disk was full at the last check. */
   isDiskFull = false
   readonly #init: DataWatchInit
   #timer: NodeJS.Timeout | undefined
@@ -40,7 +46,10 @@ export class DataWatch {
   #stampDueMs = 0
   #count = 0
   #hadProblem = false
-  /** The open data folder. It tells a folder that the service has deleted and created again from one that was moved or unmounted. */
+  /**
+   * The file descriptor of the open data folder. It distinguishes a folder that the service has deleted and recreated from a folder that
+   * was moved or unmounted.
+   */
   #descriptor: number | undefined
 
   constructor(init: DataWatchInit) {
@@ -52,7 +61,7 @@ export class DataWatch {
     this.#timer = setInterval(() => void this.look(), lookEveryMs).unref()
   }
 
-  /** Writes the last stamp. Call it after the service has stopped. */
+  /** Stops the checks, and writes a final stamp. Call it after the service has stopped. */
   async stop(): Promise<void> {
     if (this.#timer === undefined) return
     clearInterval(this.#timer)
@@ -64,7 +73,7 @@ export class DataWatch {
     this.#closeFolder()
   }
 
-  /** Returns a sentence for the operator if the service must not run on the data that is there now. */
+  /** Returns a message for the operator if the service must not run on the current data, for example because the data folder is missing. */
   problem(): string | undefined {
     try {
       return this.#problem()
@@ -73,12 +82,12 @@ export class DataWatch {
     }
   }
 
-  /** Makes the next look write a stamp. */
+  /** Makes the next check write a stamp. */
   changed(): void {
     this.#stampDueMs = 0
   }
 
-  /** Reports a lasting problem, or writes a stamp if one is due. Never rejects. */
+  /** Checks the data once. Reports a problem if the previous check also found one, or else writes a stamp if one is due. Never rejects. */
   look(): Promise<void> {
     return (this.#looking ??= this.#tolerate(() => this.#look()).finally(() => (this.#looking = undefined)))
   }
@@ -89,7 +98,7 @@ export class DataWatch {
     this.isDiskFull = isDiskFull(stateDirectory)
     if (this.isDiskFull !== wasFull) onDiskChange()
     const problem = this.#problem()
-    // One look is not enough, because the service may be replacing its folder at that moment.
+    // Report a problem only after two checks in a row, because the service may be in the middle of replacing its folder.
     const lasts = this.#hadProblem
     this.#hadProblem = problem !== undefined
     if (problem !== undefined && !lasts) return
@@ -114,7 +123,7 @@ export class DataWatch {
 
   async #stamp(service: 'running' | 'stopped'): Promise<void> {
     const { stateDirectory, now } = this.#init
-    // A directory without a database gets no stamp, because the operator may be about to restore it.
+    // Do not stamp a directory without a database, because the operator may be about to restore a backup into it.
     if (!existsSync(join(stateDirectory, 'CURRENT'))) return
     await writeStamp(stateDirectory, service)
     this.#count = findStamp(stateDirectory)?.count ?? 0
@@ -126,14 +135,14 @@ export class DataWatch {
     this.#descriptor = undefined
   }
 
-  /** A full disk or too many open files must not stop the service. The last stamp stays valid. */
+  /** Runs `work`, and only logs its errors. A full disk or too many open files must not stop the service, and the last stamp stays valid. */
   #tolerate(work: () => Promise<void>): Promise<void> {
     return work().catch((err: unknown) => this.#init.log.debug({ err }, 'could not stamp the data'))
   }
 }
 
 /**
- * Makes a peer use its data folder as it is now. The peer may be running.
+ * Makes a peer accept its data folder as it is now, although the folder does not match the peer's last stamp. The peer may be running.
  *
  * @param confirm gets the path of the folder. If it returns false, nothing is changed
  * @throws InstarError BadInput if there is nothing to accept, DataDirectoryDamaged if old and new files of the peer are mixed

@@ -1,15 +1,15 @@
-// The files through which a peer and its launcher talk. packages/cli/bin/launcher.sh describes them. Their format can never change,
-// because the launcher belongs to the installed release.
+// The files through which a peer and its launcher communicate. packages/cli/bin/launcher.sh describes them. Their format can never change,
+// because the launcher belongs to the installed release, and no update replaces it.
 
 import { readFile, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { errorCodeOf, isNewerInstar, maybeParseJson } from '@instar/core'
 import { dataPaths } from '@instar/disk'
 
-/** A delivered release, as the files `current`, `previous` and `candidate` name it. */
+/** A release of Instar that an update has delivered to this peer, as recorded in the launcher's files `current`, `previous` and `candidate`. */
 export interface Delivered {
   readonly bundle: string
-  /** After how many seconds without a sign of life the launcher ends the trial. */
+  /** The launcher kills a release on trial that has not responded to its ping for this many seconds. */
   readonly silenceSeconds: number
   readonly release: string
   readonly platform: string
@@ -21,19 +21,25 @@ export function encodeDelivered({ bundle, silenceSeconds, release, platform, ver
   return `${[bundle, silenceSeconds, release, platform, version, previous].join(' ')}\n`
 }
 
-/** Returns the release that a file names, or undefined if the file is missing. */
+/** Reads the release that one of the launcher's files records. Returns undefined if the file is missing. */
 export async function deliveredIn(path: string): Promise<Delivered | undefined> {
   const [bundle = '', seconds, release = '', platform = '', version, previous] = (await textOf(path)).split(' ')
   if (previous === undefined) return undefined
   return { bundle, silenceSeconds: Number(seconds), release, platform, version: Number(version), previous }
 }
 
-/** Returns the content of a small file. It is empty if the file cannot be read, which the start of the peer then reports. */
+/**
+ * Returns the trimmed content of a small file, or an empty string if the file cannot be read. The peer reports an unreadable file later,
+ * during its start.
+ */
 export async function textOf(path: string): Promise<string> {
   return (await readFile(path, 'utf8').catch(() => '')).trim()
 }
 
-/** These errors say nothing about a release. An earlier one might start only because the cause has gone meanwhile. */
+/**
+ * Start errors that the machine or its setup causes, not the release. If the launcher fell back to an earlier release, that release might
+ * start only because the cause has disappeared meanwhile.
+ */
 const operatorErrors: ReadonlySet<unknown> = new Set([
   'PortInUse',
   'SocketInUse',
@@ -46,10 +52,13 @@ const operatorErrors: ReadonlySet<unknown> = new Set([
   'KeyLocked'
 ])
 
-/** Keeps the launcher from counting a failed start against the release, if the operator must mend the cause. */
+/**
+ * Removes the launcher's `starting` file after an error that the operator must fix, such as a port in use. The launcher then does not count
+ * the failed start against the release.
+ */
 export async function maybeExcuseStart(dataDirectory: string, thrown: unknown): Promise<void> {
   if (!operatorErrors.has(errorCodeOf(thrown))) return
-  // The caller reports the error of the start, which matters more.
+  // Ignore a failure here, because the caller reports the start error, which is more important.
   await rm(join(dataPaths(dataDirectory).launcher, 'starting'), { force: true }).catch(() => undefined)
 }
 
@@ -58,7 +67,10 @@ interface Start {
   readonly settings?: readonly string[]
 }
 
-/** Whether a peer takes updates of Instar. Reads nothing else of `config.json`, which a later release may have written. */
+/**
+ * Whether the operator has enabled automatic updates of Instar (`selfUpdate`). Reads no other field of `config.json`, because a later
+ * release may have written that file.
+ */
 export async function isOptedIn({ dataDirectory, settings = [] }: Start): Promise<boolean> {
   const setting = settings.findLast(each => each.startsWith('selfUpdate='))
   if (setting !== undefined) return setting === 'selfUpdate=true'
@@ -66,10 +78,13 @@ export async function isOptedIn({ dataDirectory, settings = [] }: Start): Promis
   return stored?.selfUpdate === true
 }
 
-/** Whether a delivered release must run instead of this one. It must not if the operator has opted out, or has installed one as new. */
+/**
+ * Whether the launcher must run a newer release, delivered by an update, instead of this one. False if the operator has disabled
+ * `selfUpdate`, or has installed a release that is at least as new.
+ */
 export async function needsLauncher(start: Start): Promise<boolean> {
   const { candidate, currentRelease } = dataPaths(start.dataDirectory)
   const newest = (await deliveredIn(candidate)) ?? (await deliveredIn(currentRelease))
-  // A backup may come from another kind of machine.
+  // Compare the platform, because the data directory may be a restored backup from another kind of machine.
   return newest?.platform === `${process.platform}-${process.arch}` && isNewerInstar(newest.release) && isOptedIn(start)
 }

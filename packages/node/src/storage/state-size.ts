@@ -49,7 +49,7 @@ export class StateSize {
   /** Measures the size now. Resolves with undefined if there are too many files. Rejects if they cannot be read. */
   async measureNow(): Promise<number | undefined> {
     const [{ directory }, data] = [this.#init, dataFolderOf(this.#init.directory)]
-    // The snapshots of a program do not count.
+    // If the state has a program's data folder, measure only that folder, so that the program's snapshots are not counted.
     const folders = [existsSync(data) ? data : directory, ...(this.#init.volumes?.() ?? []).map(dataFolderOf)]
     const budget = { left: this.#filesMax }
     let bytes = 0

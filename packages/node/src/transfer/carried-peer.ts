@@ -81,7 +81,7 @@ async function carriedAnnouncements({ store }: DataDirectory, checker: Admission
     const statement = readStoredAnnouncement(envelope)
     if (statement === undefined) return []
     const admission = checker.judge(statement)
-    // A stopped peer cannot say that another one is live now.
+    // Report every peer as silent for at least 1 ms, because a stopped peer cannot know that another peer is live now.
     const silentMs = Math.max(1, Math.round(nowMs - silentSinceMs))
     return countsAt(admission, nowMs) ? [{ envelope, silentMs }] : []
   })

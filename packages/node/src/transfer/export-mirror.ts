@@ -14,7 +14,7 @@ import { readRepository } from './read-repository.js'
 
 export interface ExportMirrorInit {
   readonly peer: CarriedPeer
-  /** The tar file, or the directory. A directory keeps the files of earlier exports, because readers may still need them. */
+  /** The path of the tar file or directory to write. A directory keeps the files of earlier exports, because readers may still need them. */
   readonly path: string
   readonly nowMs: number
   /** The folder with the bundles of the peer. Without it, the mirror contains no bundles. */
@@ -58,9 +58,8 @@ export async function exportMirror(init: ExportMirrorInit): Promise<ExportedMirr
 }
 
 /**
- * Writes the mirror as one tar file, and adds the announcements that the peer knows. They tell a peer without a connection which versions
- * other peers have committed (§14). A directory gets none, because a web server would publish them.
- *
+ * Writes the mirror as one tar file, and adds the announcements that the peer knows. From the announcements, an offline peer learns which
+ * versions other peers have committed (§14). An export to a directory has no announcements, because a web server would publish them.
  * @throws InstarError NotTrusted, DiskFull
  */
 export async function exportTar(init: ExportMirrorInit): Promise<ExportedMirror> {
@@ -142,7 +141,7 @@ interface WholeBundle {
   readonly bytes: Uint8Array
 }
 
-/** Returns undefined if the bundle is missing or damaged. */
+/** Reads the manifest of a bundle, and verifies the bundle's files. Returns undefined if the bundle is missing or damaged. */
 async function wholeBundleIn(folder: string, id: string): Promise<WholeBundle | undefined> {
   const bytes = await readFile(join(folder, 'manifest.json')).catch(() => new Uint8Array())
   const manifest = parseManifest(bytes, id)
@@ -150,7 +149,7 @@ async function wholeBundleIn(folder: string, id: string): Promise<WholeBundle | 
   return { folder, manifest: manifest.value, bytes }
 }
 
-/** Copies a bundle. Its folder appears only when it is complete. */
+/** Copies a bundle atomically: the target folder appears only when the copy is complete. */
 async function copyBundle({ folder, manifest, bytes }: WholeBundle, to: string, id: string): Promise<void> {
   if ((await wholeBundleIn(to, id)) !== undefined) return
   const aside = `${to}.new`

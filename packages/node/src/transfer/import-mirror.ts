@@ -74,13 +74,16 @@ export async function importMirror(init: ImportMirrorInit): Promise<Carried> {
     if (await carryBundle(init, id)) bundles.push(id)
     else missingBundles.push(id)
   }
-  // Only the peer can tell which announcements are new.
+  // A dry run counts no announcements, because only the peer can determine which of them are new.
   const heard = dryRun ? 0 : await carryAnnouncements(init)
   await submit(descriptors)
   return { ...counts, heard, bundles, missingBundles }
 }
 
-/** Fetches the missing pages of the admission document. A mirror of 0.4.0 has none, and the peer's status then reports the lack. */
+/**
+ * Fetches the pages of the admission document that the peer lacks. A mirror written by Instar 0.4.0 has no pages, and the peer's status
+ * then reports them as missing.
+ */
 async function fetchPages(
   { mirror, nowMs }: ImportMirrorInit,
   before: TrustState,
@@ -100,7 +103,10 @@ async function fetchPages(
   return pages
 }
 
-/** @throws InstarError NotTrusted for a document that can never become valid */
+/**
+ * Returns the counter of the import result to which a document belongs.
+ * @throws InstarError NotTrusted for a document that can never become valid
+ */
 function kindOf({ document, verdict, code, detail }: DocumentVerdict): 'documents' | 'known' | 'unused' {
   if (verdict === 'accept') return 'documents'
   if (verdict === 'ignore') return code === 'Known' || code === 'Older' ? 'known' : 'unused'
@@ -119,7 +125,10 @@ function* batchesOf<T>(items: readonly T[], bytesOf: (item: T) => number): Gener
   if (batch.length > 0) yield batch
 }
 
-/** Returns how many announcements the peer has accepted. A refusal is no error, because an announcement may be old, or its peer revoked. */
+/**
+ * Sends the mirror's announcements to the peer, and returns how many the peer has accepted. A rejection is not an error, because an
+ * announcement may be outdated, or come from a revoked peer.
+ */
 async function carryAnnouncements({ peer, mirror, nowMs }: ImportMirrorInit): Promise<number> {
   const bytes = await mirror.fetch('metadata', ['announcements.json'], announcementsBytesMax)
   if (bytes === undefined) return 0

@@ -107,7 +107,7 @@ async function* readExtent(
 }
 
 interface HttpOptions {
-  /** The variables that name a proxy. Default: none. */
+  /** The environment variables that configure a proxy, such as `HTTPS_PROXY`. Default: none. */
   readonly env?: Environment
   readonly timeouts?: Timeouts
 }
@@ -198,7 +198,7 @@ function toFetchError(thrown: unknown, url: URL, late: boolean): unknown {
       }
     )
   }
-  // Node's message names the proxy with its password.
+  // Node's error message can contain the proxy's address with its password, so remove the credentials.
   const why = (messageOf(thrown) || errorCodeOf(thrown)).replaceAll(/\/\/\S*@/g, '//')
   return new InstarError('Unreachable', `The mirror cannot be reached at ${url.href}: ${why}.`, { cause: thrown })
 }

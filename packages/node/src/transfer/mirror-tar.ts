@@ -1,4 +1,5 @@
-// A mirror as one plain tar file. The reader never unpacks it, so no link or path in it can reach another file.
+// Writes and reads a mirror as one plain tar file. The reader never unpacks the archive, so a malicious link or path in it cannot reach any
+// other file.
 
 import { createReadStream } from 'node:fs'
 import { stat, writeFile } from 'node:fs/promises'
@@ -8,18 +9,21 @@ import { InstarError, messageOf } from '@instar/core'
 import { onDisk, replaceFile } from '@instar/disk'
 import { extract, pack, type Header } from 'tar-stream'
 
-/** Where the content of a file lies in a tar file. */
+/** The offset and length of one file's content inside a tar file. */
 export interface Extent {
   readonly start: number
   readonly size: number
 }
 
-/** Bounds the memory for the list of files. Each entry counts with its name and `entryBytes`, which allows about a million files. */
+/**
+ * Limits the memory for the list of files in a tar file. Each entry counts as the length of its name plus `entryBytes`, so about a million
+ * files fit.
+ */
 const listBytesMax = 256 * 1024 * 1024
 const entryBytes = 128
 const oldMagic = 'instar-offline '
 
-/** Writes a tar file, which gets its name only when it is complete. Each entry has its content, or the path of a file with that content. */
+/** Writes a tar file atomically. Each entry maps a name either to its content, or to the path of a file with that content. */
 export function writeTar(file: string, entries: ReadonlyMap<string, Uint8Array | string>): Promise<void> {
   const archive = pack()
   const addAll = async (): Promise<void> => {
@@ -46,7 +50,7 @@ export async function listTar(file: string): Promise<ReadonlyMap<string, Extent>
         `${file} has the format of Instar 0.3 or older: export it again with this release.`
       )
     const archive = extract()
-    // The loop below gets the same error.
+    // Ignoring the error here is safe, because the loop below throws the same error.
     pipeline(createReadStream(file), archive).catch(() => undefined)
     let listBytes = 0
     for await (const content of archive) {
@@ -55,7 +59,7 @@ export async function listTar(file: string): Promise<ReadonlyMap<string, Extent>
       if (type === 'file') files.set(name.replace(/^\.\//, ''), { start: byteOffset, size })
       content.resume()
     }
-    // An export writes the timestamp last, so this also detects a file that ends between two entries.
+    // An export writes the timestamp last. So this check also detects a tar file that was truncated between two entries.
     if (!files.has('metadata/timestamp.json')) throw new Error('it has no timestamp')
     return files
   } catch (cause) {

@@ -14,7 +14,7 @@ export interface ReadRepositoryInit {
   readonly mirror: Pick<MirrorFetcher, 'fetch'>
   /** The root document that the reader trusts already. */
   readonly root: Uint8Array
-  /** These descriptors are not downloaded again. */
+  /** The descriptors that the reader already has. They are not downloaded again. */
   readonly known: TrustState['descriptors']
   readonly onStep?: ((step: string) => void) | undefined
 }
@@ -25,7 +25,7 @@ export interface Repository {
   readonly descriptors: readonly Uint8Array[]
 }
 
-/** tuf-js parses a document before it verifies the signatures, so it gets the low size limits of a peer (§5). */
+/** tuf-js parses a document before it verifies the signatures. So it gets the same strict size limits that a peer applies (§5). */
 const config = {
   rootMaxLength: documentBytesMax.root,
   timestampMaxLength: documentBytesMax.timestamp,
@@ -33,7 +33,10 @@ const config = {
   targetsMaxLength: documentBytesMax.targets
 }
 
-/** Reads and verifies all documents of a mirror, by the system clock. @throws InstarError MirrorRefused, Unreachable, Timeout */
+/**
+ * Reads and verifies all documents of a mirror. Expiry is checked against the system clock.
+ * @throws InstarError MirrorRefused, Unreachable, Timeout
+ */
 export async function readRepository(init: ReadRepositoryInit): Promise<Repository> {
   const folder = await onDisk(tmpdir(), () => mkdtemp(join(tmpdir(), 'instar-mirror-')))
   const fetcher = new TufFetcher(init.mirror, folder)
@@ -113,7 +116,10 @@ class TufFetcher implements Fetcher {
     return use(file)
   }
 
-  /** Returns the error for the user. tuf-js drops the code of a failed download, and does not name the file that it refuses. */
+  /**
+   * Converts an error of tuf-js to an error for the user. tuf-js drops the error code of a failed download, and does not name the file that
+   * it rejects.
+   */
   explain(thrown: unknown): InstarError {
     const cause = this.#failure ?? thrown
     if (cause instanceof InstarError) return cause

@@ -1,11 +1,12 @@
-// Reaches a web server as other tools of the machine do. Node's `fetch` trusts only the certificates that come with Node, and ignores proxies.
+// An HTTP client that uses the machine's certificates and proxy settings, as other command-line tools do. Node's `fetch` trusts only the
+// certificates that come with Node, and ignores proxies.
 
 import http, { type IncomingMessage } from 'node:http'
 import https from 'node:https'
 import { createSecureContext, getCACertificates } from 'node:tls'
 import { InstarError } from '@instar/core'
 
-/** The variables of a process. */
+/** The environment variables of a process, from which the client reads the proxy settings. */
 export type Environment = Readonly<Record<string, string | undefined>>
 
 /**
@@ -25,7 +26,7 @@ export function createWebClient(
   const agent = isSecure ? new https.Agent({ ...options, secureContext: trustedContext() }) : new http.Agent(options)
   return (url, signal) =>
     new Promise((resolve, reject) => {
-      // While a proxy has not answered, the request does not report its abort.
+      // Listen for the abort directly, because Node's request does not report an abort while it waits for a proxy to respond.
       signal.addEventListener('abort', () => reject(signal.reason as Error), { once: true })
       const request = (isSecure ? https : http).get(
         url,
@@ -45,6 +46,6 @@ function proxyOf(name: string, env: Environment): string | undefined {
   if (!text) return undefined
   const url = URL.parse(text.includes('://') ? text : `http://${text}`)
   if (url !== null && /^https?:$/.test(url.protocol)) return url.href
-  // The value can contain a password.
+  // Leave the variable's value out of the message, because it can contain a password.
   throw new InstarError('BadInput', `${name} names no HTTP proxy: give it the form http://host:port, or remove it.`)
 }

@@ -28,21 +28,23 @@ import type { PeerProgress } from '../roll-out/roll-out.js'
 import { badInput, type RepairOptions } from './inputs.js'
 import type { Question } from './questions.js'
 
-// These functions say what a release means for callers. In each `log`, the release is the last version.
+// These functions determine how a new release affects callers. In each `log` argument, the new release is the last version.
 
-/** An admitted peer, according to its last announcement. */
+/** A member's class and the versions that it runs and serves, according to its last announcement. */
 export type ServingPeer = Pick<PeerProgress, 'peer' | 'class' | 'running' | 'served' | 'reachable'>
 
-/** Returns the lowest version that a member of a class serves. Without such a member, any version may be served later. */
+/**
+ * Returns the lowest version that any member of a class serves. Returns 1 if the class has no members, because a future member may serve
+ * any version.
+ */
 export function lowestServedOf(log: VersionLog, className: string, peers: readonly ServingPeer[]): number {
   const members = peersOfClass(log, className, peers)
   return members.length === 0 ? 1 : members.reduce((low, each) => Math.min(low, each.served?.[0] ?? 1), Infinity)
 }
 
 /**
- * Refuses a release that calls a contract which all reachable peers of its class have retired, or which they cannot serve after the release.
- * It also refuses a program that calls an endpoint which is not open to it.
- *
+ * Refuses a release whose code calls a contract that is no longer served. That is the case if all reachable peers of the called class have
+ * retired the contract, or cannot serve it after the release. Also refuses a program that calls an endpoint which is not open to it.
  * @throws InstarError BadInput
  */
 export function assertCallsServed(log: VersionLog, peers: readonly ServingPeer[]): void {
@@ -61,7 +63,10 @@ export function assertCallsServed(log: VersionLog, peers: readonly ServingPeer[]
     }
 }
 
-/** Derived simulation objects are direct, so they cannot carry an older twin (§7). Their author has not chosen that model, and must decide. */
+/**
+ * Asks the author to confirm if the release would end old versions that peers still serve. Derived simulation objects use the direct model,
+ * which cannot keep an older twin running (§7). The author has not chosen that model explicitly, and so must decide.
+ */
 export function askAboutEndedVersions(
   log: VersionLog,
   peers: readonly ServingPeer[],
@@ -82,7 +87,7 @@ export function askAboutEndedVersions(
   return [{ text, answer: { ends: version } }]
 }
 
-/** Returns one warning for each group of callers that the release cuts off, or that do not get its new code. */
+/** Returns one warning for each group of callers whose calls will fail after the release, or will not reach its new code. */
 export function callerWarnings(log: VersionLog, peers: readonly ServingPeer[]): string[] {
   const warnings = entryOf(log, log.length).descriptor.classes.flatMap(upgrade => [
     ...undeclaredCalls(log, upgrade),
@@ -96,7 +101,10 @@ export function callerWarnings(log: VersionLog, peers: readonly ServingPeer[]): 
   return [...new Set([...cutOff, ...warnings])]
 }
 
-/** Declared calls delay a retirement, but not beyond its date, and not without a simulation object. */
+/**
+ * Warns if the declared calls of a class will fail. Declared calls delay the retirement of the called contract, but not beyond the
+ * `--retire-by` date, and only while a simulation object can serve that contract.
+ */
 function cutOffCalls(log: VersionLog, caller: ClassUpgrade, called: CalledClass): string[] {
   const lineage = findLineage(log, called.className, called.version)
   if (lineage === undefined) return []
@@ -129,7 +137,10 @@ function partlyRetired(
   ]
 }
 
-/** A class that extends the old class inherits its code, but not its `calls`. An idle peer would not notice that during the trial. */
+/**
+ * Warns if the new class omits a contract that the old class declares in `calls`. A subclass inherits the old code, but not its `calls`,
+ * and an idle peer would not notice that during the trial.
+ */
 function undeclaredCalls(log: VersionLog, upgrade: ClassUpgrade): string[] {
   const { oldClass = '', newClass, calls = [], simulationCalls = [], past } = upgrade
   const before = classesAt(log, sourceVersionOf(upgrade, log.length)).get(oldClass)?.calls ?? []
@@ -143,7 +154,10 @@ function undeclaredCalls(log: VersionLog, upgrade: ClassUpgrade): string[] {
   })
 }
 
-/** The members of a program call each other in two versions during the roll-out. A trial counts no call that waits or is refused. */
+/**
+ * Warns if the members of a program call each other, but the upgrade lacks a translator. During the roll-out, old and new members call each
+ * other, and a trial does not count the calls that wait or are refused.
+ */
 function untranslatedMembers(log: VersionLog, upgrade: ClassUpgrade): string[] {
   const { oldClass = '', newClass, compatible, future, past } = upgrade
   const start = sourceVersionOf(upgrade, log.length)
@@ -163,7 +177,10 @@ function untranslatedMembers(log: VersionLog, upgrade: ClassUpgrade): string[] {
   ]
 }
 
-/** A twin answers with its own copy of the class. Other simulation objects pass their calls on, so their callers get a patch of the class. */
+/**
+ * Warns of callers of old versions that will not get a patch. A twin serves its callers with its own copy of the class, which the patch
+ * does not change. Other simulation objects forward their calls to the patched class.
+ */
 function unpatchedCallers(log: VersionLog, upgrade: ClassUpgrade, peers: readonly ServingPeer[]): string[] {
   const found = findLineage(log, upgrade.newClass)
   if (found === undefined || !upgrade.compatible) return []
@@ -174,7 +191,7 @@ function unpatchedCallers(log: VersionLog, upgrade: ClassUpgrade, peers: readonl
     const code = pastCodeOf(log, lineage, log.length, simulated)
     if (simulated.upgrade.past !== 'twin' || code.version === log.length) return []
     const high = versionBefore(log, lineage, simulated.version)
-    // The callers of older versions end at this twin too, unless another twin answers them first.
+    // Calls of even older versions also reach this twin, unless another twin handles them first.
     const isLast = chain[i + 1]?.upgrade.past !== 'twin'
     const low = Math.min(
       high,

@@ -1,4 +1,4 @@
-// Checks that each member has an upgrade path to a release, and asks where a wrong guess would run older code on newer data (§4).
+// Checks that each member has an upgrade path to a new release. Asks the author wherever a wrong guess would run older code on newer data (§4).
 import {
   ancestryOf,
   baseOf,
@@ -45,7 +45,7 @@ export function hasSameContracts(log: VersionLog, a: number, b: number): boolean
   return isSameJson(contractsAt(a), contractsAt(b))
 }
 
-/** Whether code that contains the changes of `parents` can take over the state of `sourceVersion` without a transform. */
+/** Whether code that contains the changes of the versions in `parents` can use the state of `sourceVersion` without a transform. */
 export function canTakeOver(log: VersionLog, parents: readonly number[], sourceVersion: number): boolean {
   const ancestry = ancestryOf(log, parents)
   const unknown = parents
@@ -62,8 +62,8 @@ export function canTakeOver(log: VersionLog, parents: readonly number[], sourceV
 }
 
 /**
- * Returns further versions from which the next version upgrades without a word of the author, so that their peers can change to its channels.
- * A version that has an upgrade path already keeps it.
+ * Returns additional source versions from which the new release can upgrade although the author has not named them. They let peers at those
+ * versions move to the release's channels. Versions that already have an upgrade path are left out.
  */
 export function furtherSourceVersionsOf(log: VersionLog, place: PlaceOnPath, status: PeerStatus): readonly number[] {
   const parents = parentsOfPlace(place)
@@ -73,7 +73,7 @@ export function furtherSourceVersionsOf(log: VersionLog, place: PlaceOnPath, sta
   const places = admittedPeersOf(status).flatMap(each =>
     channels.includes(channelOf(each)) ? [each.floor, each.running].filter(at => !hasPath(channelOf(each), at)) : []
   )
-  // A peer that stays on an old version may have passed the numbers of updates.
+  // An update of Instar has its own version number. A peer that stays on an old release of the service may have advanced to such a number.
   const passed = log
     .map(each => each.version)
     .filter(
@@ -95,7 +95,10 @@ export function furtherSourceVersionsOf(log: VersionLog, place: PlaceOnPath, sta
   )
 }
 
-/** Whether a peer of a channel gets from `sourceVersion` to `base`. A new channel has the upgrade path of the version from which it starts. */
+/**
+ * Whether a peer of `channel` has an upgrade path from `sourceVersion` to `base`. A new channel uses the upgrade path of the version from
+ * which it starts.
+ */
 function leadsTo(log: VersionLog, channel: string, sourceVersion: number, base: number): boolean {
   const before = log.slice(0, base)
   const { descriptor } = entryOf(log, base)
@@ -104,7 +107,7 @@ function leadsTo(log: VersionLog, channel: string, sourceVersion: number, base: 
   return upgradePathOf(before, followed, sourceVersion).length > 0
 }
 
-/** Asks whether a release for other channels is built on the newest stable version, if that is open. */
+/** For a release outside the stable channel, asks the author on which version the code is built, if that is ambiguous. */
 export function baseQuestions(
   log: VersionLog,
   { channels = {}, supersedes }: PlaceOnPath,
@@ -147,7 +150,10 @@ export function baseQuestions(
   })
 }
 
-/** Asks for a repair, if the last version of the log would wait behind a bad one. */
+/**
+ * Asks the author whether the new release supersedes a bad version (halted, failed or inconclusive) that would otherwise block it. The new
+ * release is the last version of the log.
+ */
 export function repairQuestions(log: VersionLog, status: PeerStatus): Question[] {
   const next = log.length
   const getting = peersGetting(log, status, next)
@@ -156,7 +162,7 @@ export function repairQuestions(log: VersionLog, status: PeerStatus): Question[]
     const peers = getting.filter(each => channelOf(each) === channel && getsVersion(log, each, version))
     const behind = peers.filter(each => each.floor < version)
     const troubled = behind.filter(each => troubleAt(each, version) !== undefined)
-    // The authors may go on without the peers that have failed: after a resume, or once all other peers have committed.
+    // Do not ask if only some peers have failed, and either the authors have resumed the version or all other peers have committed it.
     if (
       troubled.length < peers.length &&
       (isResumed || (behind.length < peers.length && troubled.length === behind.length))
@@ -170,9 +176,9 @@ export function repairQuestions(log: VersionLog, status: PeerStatus): Question[]
 }
 
 /**
- * Asks about each version whose members would lose their upgrade path. Members that had none before only get a note, because the change of their
- * channel must not block a fix for all others. Without channels, only live members count.
- *
+ * Returns a question for each running version whose members would lose their upgrade path through the new release. Members that had no path
+ * before cause only a hint, because their change of channel must not block a fix for all other members. In a network without channels, only
+ * live members count.
  * @param log all versions, with the new one as the last
  */
 export function checkPaths(
@@ -215,12 +221,15 @@ export function checkPaths(
   return found
 }
 
-/** Checks that nothing known keeps the live peers from installing the last version of the log. @throws InstarError BadInput */
+/**
+ * Throws if a known problem, such as a halt or a missing upgrade path, keeps live peers from installing the last version of the log.
+ * @throws InstarError BadInput
+ */
 export function assertNotBlocked(log: VersionLog, status: PeerStatus): void {
   const { reverts, channels } = entryOf(log, log.length).descriptor
   const halt = haltOf(status, promotedVersionOf(log, log.length) ?? 0)
   if (halt !== undefined) throw badInput(`${halt}. Version ${log.length} has the same code: release a repair instead.`)
-  // With channels, the author may leave members behind.
+  // Skip the check of upgrade paths for a revert, and in a network with channels, where the author may leave members on an old version.
   const [first] = [
     ...repairQuestions(log, status),
     ...((reverts ?? channels) ? [] : checkPaths(log, status, {}).questions)

@@ -59,7 +59,10 @@ export function changeOf(
   }
 }
 
-/** A disallowed call stays first in its queue (§9), and no trial notices that. */
+/**
+ * Warns of queued calls that a peer may disallow before its switch. A disallowed call blocks the head of its queue (§9), and no trial
+ * detects that.
+ */
 function warnOfQueuedCalls({ queued = [] }: ModuleFacts, refusable: readonly string[] = []): string[] {
   const methods = refusable.filter(each => queued.includes(each))
   if (methods.length === 0) return []
@@ -69,9 +72,9 @@ function warnOfQueuedCalls({ queued = [] }: ModuleFacts, refusable: readonly str
 }
 
 /**
- * Determines what a plain class changes. It is a patch if its contract stays the same (§6), and an extension if its contract only grows.
- *
- * @param isRepair whether the class may be meant for a superseded version, and not for `before`
+ * Determines what a plain class (one without upgrade code) changes. It is a patch if its contract stays the same (§6), and an extension if
+ * its contract only grows.
+ * @param isRepair whether the author may have written the class for a superseded version instead of `before`
  * @throws InstarError `BadInput` if the contract differs in another way
  */
 export function patchOf(
@@ -116,7 +119,7 @@ export function patchOf(
   }
 }
 
-/** Returns the value of `ClassUpgrade.adds`. It counts the additions that do not fit. */
+/** Formats the additions of a contract for `ClassUpgrade.adds`. Additions beyond the length limit appear only as a count. */
 function listAdditions(additions: readonly string[]): string {
   for (let shown = additions.length; shown > 0; shown--) {
     const rest = shown < additions.length ? [plural(additions.length - shown, 'more addition')] : []
@@ -153,7 +156,11 @@ function namesOfQueries({ contract }: ModuleFacts): string {
   return names.length === 0 ? 'none' : names.join(', ')
 }
 
-/** Refuses a class upgrade that peers would refuse. @param before the class that it replaces @throws InstarError BadInput */
+/**
+ * Refuses a class upgrade that needs a feature which Instar has removed, because peers would refuse it too.
+ * @param before the class that the upgrade replaces
+ * @throws InstarError BadInput
+ */
 export function assertStillSupported(source: string, ...upgrade: Parameters<typeof removedFeatureOf>): void {
   const removed = removedFeatureOf(...upgrade)
   if (removed !== undefined)

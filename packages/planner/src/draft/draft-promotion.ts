@@ -27,7 +27,10 @@ import { publishedCodeAt, stepQuestions } from './steps.js'
 /** The author's choices for a promotion. */
 export type PromotionChoices = Omit<ReleaseTerms, 'title'> & RepairOptions
 
-/** Drafts the version that gives the code of `promoted` to the chosen channels. @throws OpenQuestions, or InstarError BadInput */
+/**
+ * Drafts a new version that releases the code of version `promoted` to the chosen channels.
+ * @throws OpenQuestions, or InstarError BadInput
+ */
 export async function draftPromotion(promoted: number, given: PromotionChoices, knowledge: Knowledge): Promise<Draft> {
   const { log, status } = knowledge
   assertSound(promoted, knowledge)
@@ -72,7 +75,7 @@ async function draftWithCode(
     modules.push(...[...new Set(sourceVersions)].map(from => ({ ...module, from })))
   }
   const { title, notes, classes } = entryOf(log, promoted).descriptor
-  // The signers of the promotion must see the losses that it brings to its channels.
+  // Repeat the declared data losses (`drops`), so that the signers of the promotion see what its channels will lose.
   const drops = changed.flatMap(([name]) => {
     const lineage = findLineage(log, name, promoted)
     return lineage === undefined ? [] : listDeclaredDrops(log, lineage, place.mainBase, promoted)
@@ -88,7 +91,10 @@ async function draftWithCode(
   return draftUpgrade({ ...terms, ...knowledge, modules, place, base: promoted, builtOn: bases })
 }
 
-/** What has not passed does not spread (promise E). */
+/**
+ * Refuses to promote a version that is superseded, halted, failed or inconclusive, so that such a version does not spread to further
+ * channels (promise E in docs/internals/rules.md).
+ */
 function assertSound(version: number, { log, status }: Knowledge): void {
   if (version > log.length || updateAt(log, version) !== undefined)
     throw badInput(`The service has no version ${version}: see instar status --history.`)
@@ -96,7 +102,7 @@ function assertSound(version: number, { log, status }: Knowledge): void {
   const bad = channelsOf(entryOf(log, version).descriptor)
     .flatMap(channel => badVersionsOf(log, status, channel))
     .find(each => each.version <= version && !each.isResumed)
-  // `badVersionsOf` leaves out a version whose calls fail after its commit, and one that other peers have passed.
+  // Check each peer too. `badVersionsOf` omits a version whose calls fail after its commit, and a version that other peers are already past.
   const trouble = admittedPeersOf(status)
     .map(peer => troubleAt({ ...peer, versions: peer.versions.filter(each => !each.isExcused) }, version))
     .find(Boolean)
@@ -117,7 +123,10 @@ function untriedHints(version: number, { log, status }: Knowledge): string[] {
   return [`Version ${version} has NOT passed a trial with real calls yet.`]
 }
 
-/** Asks about each channel whose newest release the promotion would take away. @throws InstarError BadInput if no answer would help */
+/**
+ * Asks the author about each channel whose newest release has changes that the promoted code lacks, because the promotion would undo them.
+ * @throws InstarError BadInput if a channel already has the promoted changes, or has another contract
+ */
 function fixQuestions(
   promoted: number,
   { channels, mainBase }: PlaceOnPath,

@@ -38,9 +38,13 @@ import { askAtOnce, assertAnswered, type Question } from './questions.js'
 import { canSkip } from '../roll-out/predictions.js'
 import { stepQuestions } from './steps.js'
 
-// Decides what `instar release` publishes (promise A). The result depends only on the arguments, which bring the functions that read code.
+// Decides what `instar release` publishes, which must be what the author saw (promise A in docs/internals/rules.md). This module does no
+// I/O itself: the caller passes in the functions that read code.
 
-/** A module, a program's folder or an image that the author has named. `from` is its version in `--from`. */
+/**
+ * A module, a program's folder or an image that the author has named on the command line. `from` is the source version that `--from` gives
+ * for it.
+ */
 export type Source = { readonly entry: string; readonly from?: number | undefined } & (
   | { readonly readModule: () => Promise<BuiltClass> }
   | { readonly readProgram: (earlier: Program | undefined) => Promise<BuiltProgram> }
@@ -50,15 +54,14 @@ export type Source = { readonly entry: string; readonly from?: number | undefine
 export type ReleaseChoices = ReleaseTerms & RepairOptions
 
 /**
- * Drafts the next version. It inherits from the newest release of its channel that was not reverted. By default, it supersedes the versions of
- * `badVersionsOf`.
- *
+ * Drafts the next version. It inherits its settings from the newest release of its channel that was not reverted. By default, it supersedes
+ * the bad versions that `badVersionsOf` returns.
  * @throws OpenQuestions, or InstarError BadInput
  */
 export function draftRelease(sources: readonly Source[], given: ReleaseChoices, knowledge: Knowledge): Promise<Draft> {
   const { log, status } = knowledge
   const named = sources.flatMap(each => each.from ?? [])
-  // Reading an image takes long, and an answer rarely changes what it inherits.
+  // Cache the built code by base version. Reading an image is slow, and the answer to a question rarely changes the base.
   const codeByBase = new Map<number, readonly ModuleFrom[]>()
   return askAtOnce(given, async choices => {
     const { hints, ...place } = choosePlace(log, status, choices)
@@ -70,7 +73,7 @@ export function draftRelease(sources: readonly Source[], given: ReleaseChoices, 
     const modules = withFurtherSourceVersions(code, place, choices, knowledge)
     const bases = [...parentsOfPlace(place), ...lines]
     const decided = [...(choices.reads ?? []), ...named]
-    // With `--from`, the author says that the code does not continue a superseded release.
+    // With `--from <version>`, the author states that the code is not built on a superseded release.
     const basis = { reads: decided, ...(builtOn(choices).length === 0 && { builtOn: bases }) }
     const isOfVolume = ([name]: readonly string[]) =>
       name === 'data' || code.some(each => each.builtProgram?.program.volumes?.[name ?? ''])
@@ -91,9 +94,12 @@ export function draftRelease(sources: readonly Source[], given: ReleaseChoices, 
   })
 }
 
-/** Adds the questions and the notes that a release and a promotion share. @throws OpenQuestions */
+/**
+ * Runs the final checks that a release and a promotion share, and adds their hints to the draft.
+ * @throws OpenQuestions if the author must still answer a question
+ */
 export function checkDraft(draft: Draft, own: readonly Question[], choices: RepairOptions, status: PeerStatus): Draft {
-  // The answer to this question changes all others.
+  // Ask first whether the release supersedes a bad version, because that answer changes all other questions.
   assertAnswered(repairQuestions(draft.log, status))
   const { questions, hints } = checkPaths(draft.log, status, choices)
   assertAnswered([...questions, ...own])
@@ -102,7 +108,7 @@ export function checkDraft(draft: Draft, own: readonly Question[], choices: Repa
   return { ...draft, hints: [...new Set(all)] }
 }
 
-/** Returns the program before and after each upgrade of a draft. */
+/** Returns the old and the new program of each class upgrade in a draft. */
 function programsOf({ log, descriptor }: Draft): Array<readonly [Program, Program]> {
   return descriptor.classes.flatMap(each => {
     const before = classesAt(log, sourceVersionOf(each, descriptor.version)).get(each.oldClass ?? '')?.program
@@ -110,7 +116,10 @@ function programsOf({ log, descriptor }: Draft): Array<readonly [Program, Progra
   })
 }
 
-/** A renamed volume would commit an empty service, which passes all checks. */
+/**
+ * Asks the author to confirm if a release drops one volume and adds another. After an accidental rename, the service would start with an
+ * empty volume, pass all checks and commit.
+ */
 function volumeQuestions(draft: Draft, { had = {} }: RepairOptions): Question[] {
   const questions = programsOf(draft).flatMap(([before, after]) => {
     const { dropped, empty } = volumeChangesOf(before, after)
@@ -128,7 +137,10 @@ function volumeQuestions(draft: Draft, { had = {} }: RepairOptions): Question[] 
   return [...new Map(questions.map(each => [each.text, each])).values()]
 }
 
-/** A mount can also lose its files while all volumes stay, if it moves to or from a folder inside one. */
+/**
+ * Asks the author to confirm if a mount moves to or from a subfolder of a volume. The service then loses the mounted files, although all
+ * volumes stay.
+ */
 function subpathQuestions(before: Program, after: Program, had: NonNullable<RepairOptions['had']>): Question[] {
   return processesOf(after).flatMap(({ name, isMain, image }) => {
     const earlier = processesOf(before).find(each => (before.name === undefined ? isMain : each.name === name))
@@ -145,7 +157,7 @@ function subpathQuestions(before: Program, after: Program, had: NonNullable<Repa
   })
 }
 
-/** Builds the sources. A folder or an image inherits the module and the settings of version `base`. */
+/** Builds the code that the author has named. A folder or an image inherits the module and the settings of version `base`. */
 async function readSources(
   sources: readonly Source[],
   base: number,
@@ -166,7 +178,10 @@ async function readSources(
   return modules
 }
 
-/** Gives the code without `--from` also to the versions of `--reads`, and to those of other channels that it can take over. */
+/**
+ * Adds further source versions for the modules that have no `--from`. These are the versions in `--reads`, and the versions of other
+ * channels whose state the code can use.
+ */
 function withFurtherSourceVersions(
   code: readonly ModuleFrom[],
   place: PlaceOnPath,
@@ -192,7 +207,10 @@ function withFurtherSourceVersions(
   ]
 }
 
-/** Returns the versions that the new code follows: in each channel the newest that was not reverted, and the included ones. */
+/**
+ * Returns the versions whose code the new release continues: the newest unreverted version of each channel, and the included versions of
+ * other channels.
+ */
 function newestCodeOf({ channels, mainBase, includes }: PlaceOnPath, { log, status }: Knowledge): readonly number[] {
   const newest = Object.entries(channels ?? { [stableChannel]: mainBase }).map(([channel, base]) => {
     if (newestOf(log, channel) === undefined) return base
@@ -205,7 +223,10 @@ function newestCodeOf({ channels, mainBase, includes }: PlaceOnPath, { log, stat
   return [...new Set([...newest, ...includes])]
 }
 
-/** Where channels meet, a program inherits from the one that has changed its settings since they parted, or else from the newest. */
+/**
+ * Selects the version from which a program inherits its settings if a release merges several channels. Prefers a version whose settings
+ * have changed since the channels diverged, and otherwise takes the newest.
+ */
 function baseOfSettings(log: VersionLog, lines: readonly number[]): number {
   const shared =
     ancestryOf(log, lines).findLast(version => lines.every(each => ancestryOf(log, [each]).includes(version))) ?? 1
@@ -215,7 +236,10 @@ function baseOfSettings(log: VersionLog, lines: readonly number[]): number {
   return Math.max(...(changed.length === 0 ? lines : changed))
 }
 
-/** Returns the module and the settings that a folder inherits. A folder cannot lead from one contract to another. */
+/**
+ * Returns the module and the settings that a released folder inherits from version `base`. Throws if the source version has another
+ * contract, because a folder has no upgrade code.
+ */
 async function inheritedProgram(
   { log, published }: Knowledge,
   base: number,
@@ -234,7 +258,7 @@ async function inheritedProgram(
   return published.at(first.newClass, base)
 }
 
-/** Names the live peers that will not get the release, because an earlier version has failed there and cannot be skipped. */
+/** Returns hints that name the live peers that will not get the release, because an earlier version has failed there and cannot be skipped. */
 function leftOutHints({ log, descriptor }: Draft, status: PeerStatus): string[] {
   return channelsOf(descriptor)
     .flatMap(channel => badVersionsOf(log, status, channel))
@@ -260,7 +284,8 @@ function changeHints({ descriptor, log }: Draft, status: PeerStatus): string[] {
     const after = settingsOf(descriptor.classes.find(each => each.oldClass === name))
     if (before === undefined || after === undefined) return []
     const shown = (value: unknown): string => (value === undefined ? 'the default' : JSON.stringify(value))
-    // The check of a release belongs to its own code. The running code may answer that path with an error for ever.
+    // A peer runs the `settled` check of its current version, so a new check does not apply to this upgrade. The current code might always
+    // return an error for the new check's path.
     const late = (key: string): string =>
       key === 'settled'
         ? ` This upgrade ${before[key] === undefined ? 'does not wait' : 'uses the old check'}, because a peer uses the check of the version that it currently runs.`
@@ -281,7 +306,7 @@ function settingsOf(upgrade: ClassUpgrade | undefined): Record<string, unknown> 
   return { ...Object.fromEntries([...fieldsOf(main, ''), ...ofProcesses]), durability: upgrade.durability }
 }
 
-/** An image has many variables, so each gets a line of its own. */
+/** Flattens the settings of a process into name–value pairs. Each environment variable gets its own pair, because an image has many. */
 function fieldsOf(
   { files: _files, env = {}, image, ...others }: Pick<Program, 'env' | 'image'> & { readonly files?: unknown },
   prefix: string

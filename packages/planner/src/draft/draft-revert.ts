@@ -32,9 +32,10 @@ import { assertNotBlocked } from './channel-checks.js'
 import { publishedCodeAt } from './steps.js'
 import { stepHints } from '../roll-out/predictions.js'
 
-// Decides what `instar revert` does. The command halts the version of `revertTargetOf`, waits for the rollbacks, and then calls `draftRevert`.
+// Decides what `instar revert` does. The command halts the version that `revertTargetOf` returns, waits for the rollbacks, and then calls
+// `draftRevert`.
 
-/** The data on which the old release of a program can run, and what each choice means. */
+/** The values of `instar revert --on`, each with its description. They select the data on which the old release of a program runs. */
 export const revertData = {
   current: 'runs the old release on the current data, which it may refuse or misread',
   snapshot:
@@ -49,21 +50,27 @@ export interface RevertChoices extends Omit<ReleaseTerms, 'title'> {
   readonly on?: RevertData | undefined
 }
 
-/** A revert halts `version`, and brings back the code of `place.mainBase` in one channel. */
+/** The target of a revert in one channel. The revert halts `version`, and restores the code of version `place.mainBase`. */
 export interface RevertTarget {
   readonly version: number
   readonly channel: string
   readonly place: PlaceOnPath
 }
 
-/** Returns the channels in which a revert takes a release back. A halt stops a version in all channels, so they all go back. */
+/**
+ * Returns the channels that a revert affects. A halt stops a version in all channels, so these are all channels that have the same newest
+ * version.
+ */
 export function channelsToRevert(log: VersionLog, named: readonly string[] = channelsOfLog(log)): readonly string[] {
   const newest = Math.max(...named.map(each => newestOf(log, each) ?? 0))
   if (newest > 0) return channelsOfLog(log).filter(each => newestOf(log, each) === newest)
   throw badInput(`There is nothing to revert, because the channel ${named.join(' or ')} has no release.`)
 }
 
-/** Returns what a revert takes back. @throws InstarError BadInput if there is nothing to revert, or `on` does not work */
+/**
+ * Determines which version a revert halts, and which version's code it restores.
+ * @throws InstarError BadInput if there is nothing to revert, or the choice in `on` is not possible
+ */
 export function revertTargetOf(
   { log, status }: Knowledge,
   on: RevertData | undefined,
@@ -74,7 +81,7 @@ export function revertTargetOf(
   const mainBase = upgradePathOf(log, channel).findLast(each => each < first) ?? 1
   const place = placeAfter(log, { [channel]: mainBase })
   const members = listMembers(status, channel)
-  // One kind of rollback can fail at a peer, and the authors then try the other.
+  // Allow a second revert with `--on`. One kind of rollback can fail at a peer, and the authors then try the other kind.
   const isSecondTry = on !== undefined && members.some(each => isBadCode(log, each.class, each.running, place))
   if (version === 1 || (entryOf(log, version).descriptor.reverts !== undefined && !isSecondTry))
     throw badInput(
@@ -84,7 +91,10 @@ export function revertTargetOf(
   return { version, channel, place }
 }
 
-/** What a revert needs after its halt: nothing, a further version, or code from the author for a peer that cannot go back. */
+/**
+ * What remains to do after a revert has halted a version. Either nothing remains (`done`), a new version must restore the old code
+ * (`publish`), or a peer cannot go back without new code from the author (`stays`).
+ */
 export type RevertOutcome =
   | { readonly outcome: 'done' }
   | { readonly outcome: 'publish'; readonly draft: Draft }
@@ -118,7 +128,10 @@ export async function draftRevert(
   return { outcome: 'stays', peer, error, next }
 }
 
-/** Returns the members of a channel. One that has begun an upgrade counts as upgraded, because it may announce its trial much later. */
+/**
+ * Returns the members of a channel. A member that has begun an upgrade counts as running the new version, because it may announce its trial
+ * much later.
+ */
 function listMembers(status: Knowledge['status'], channel: string): PeerProgress[] {
   return admittedPeersOf(status)
     .filter(each => channelOf(each) === channel)
@@ -128,7 +141,10 @@ function listMembers(status: Knowledge['status'], channel: string): PeerProgress
     })
 }
 
-/** Whether a class has code at `version` that a revert to `mainBase` must replace. An earlier revert has the old code already. */
+/**
+ * Whether a revert to `mainBase` must replace the code that a class has at `version`. False if that version is itself a revert to the same
+ * old code.
+ */
 function isBadCode(log: VersionLog, name: string, version: number, { mainBase, supersedes }: PlaceOnPath): boolean {
   if (!supersedes.includes(version)) return false
   const [good, now] = [mainBase, version].map(each => classesAt(log, each).get(name))
@@ -196,7 +212,8 @@ async function draftPrevious(place: PlaceOnPath, choices: RevertChoices, knowled
   const { on } = choices
   const modules = await previousModules(knowledge, place, on)
   const built = await draftUpgrade({
-    // On a state with its own layout, even a program rolls back exactly. On newer data, it needs a snapshot.
+    // If the state has the old code's own layout, even a program can roll back without loss (`exact`). With `--on current`, the old code
+    // runs on newer data, so the default applies, which takes a snapshot.
     back: on === 'current' ? undefined : 'exact',
     ...choices,
     ...knowledge,

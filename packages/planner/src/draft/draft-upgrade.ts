@@ -54,16 +54,16 @@ import { stepHints } from '../roll-out/predictions.js'
 
 // Turns built modules into the descriptor of the next version. Nothing here does I/O, reads a clock or needs a key.
 
-/** Everything that a descriptor is made from. */
+/** All inputs from which {@link draftUpgrade} builds a descriptor. */
 export interface UpgradeInit extends ReleaseTerms, Knowledge, StepSources {
-  /** Whether the new version only brings back earlier code. */
+  /** Set if the new version is a revert, which only restores earlier code. */
   readonly reverts?: Descriptor['reverts']
   readonly modules: readonly ModuleFrom[]
   /** The version from which a class inherits its durability. Default: each source version. */
   readonly base?: number
 }
 
-/** The next version, before it is proposed. */
+/** The descriptor and the code of the next version, before they are proposed for signing. */
 export interface Draft {
   readonly descriptor: Descriptor
   /** All versions, with the new one as the last. */
@@ -73,7 +73,10 @@ export interface Draft {
   readonly hints: readonly string[]
 }
 
-/** Writes the descriptor of the version after the newest known one. @throws InstarError BadInput if peers could not install it */
+/**
+ * Builds the descriptor of the next version.
+ * @throws InstarError BadInput if peers could not install it
+ */
 export async function draftUpgrade(init: UpgradeInit): Promise<Draft> {
   const { log, place, status } = init
   const { mainBase, supersedes, channels, includes } = place
@@ -150,10 +153,9 @@ function hintsOf(log: VersionLog, built: readonly BuiltUpgrade[], { status, plac
 }
 
 /**
- * A version has the same code at all peers. So a source version in another channel needs an upgrade of each class that differs there. Drops the
- * source versions that lack one, unless the release needs them.
- *
- * @throws InstarError BadInput
+ * Drops the source versions from other channels that lack an upgrade for some class. A version has the same code at all peers, so each
+ * class that differs at such a source version needs an upgrade.
+ * @throws InstarError BadInput if the release requires a source version that lacks an upgrade
  */
 function withWholeUpgrades(built: readonly BuiltUpgrade[], { log, place }: UpgradeInit): readonly BuiltUpgrade[] {
   const { mainBase, supersedes } = place
@@ -192,13 +194,13 @@ function lineageOf({ sourceVersion, change }: BuiltUpgrade, log: VersionLog): Li
   return findLineage(log, change.fields.oldClass ?? '', sourceVersion)
 }
 
-/** Returns the steps that the data at a source version can lack. */
+/** Returns the migration steps that a peer may have to run when it upgrades from the source version of `built`. */
 function stepsToRun(built: BuiltUpgrade, steps: Steps | undefined, log: VersionLog): string[] {
   const lineage = lineageOf(built, log)
   return steps && lineage ? missingSteps(steps, leastRecord(stepsAt(log, lineage, built.sourceVersion))) : []
 }
 
-/** Adds the called contracts to a descriptor. This comes last, because a class may call a contract of the same release. */
+/** Adds to each class the contracts that it calls. This comes last, because a class may call a contract that the same release introduces. */
 function withContracts(draft: Descriptor, built: readonly BuiltUpgrade[], { log, status }: Knowledge): Descriptor {
   const drafted = appendVersion(log, draft)
   const classes = draft.classes.map((upgrade, i) => {
@@ -208,7 +210,10 @@ function withContracts(draft: Descriptor, built: readonly BuiltUpgrade[], { log,
   return { ...draft, classes }
 }
 
-/** All peers must serve the same contract at the new version, whichever version they come from. */
+/**
+ * Throws if two modules for the same class lead to different contracts. All peers must serve the same contract at the new version,
+ * whichever version they come from.
+ */
 function assertOneContract(modules: readonly ModuleFrom[]): void {
   for (const module of modules) {
     const first = modules.find(each => each.facts.newClass === module.facts.newClass) ?? module
@@ -235,7 +240,8 @@ async function changeAt(module: ModuleFrom, sourceVersion: number, init: Upgrade
     facts.program !== undefined &&
     known.get(routelessClass)?.bundle === routelessBundleId &&
     (known.size === 1 || (facts.oldClass ?? facts.newClass) === routelessClass)
-  // The first module of a program that began as a folder only describes routes that the program already has, and names the class.
+  // A program that was first released as a folder has a generated class without routes. Its first real module only names the class and
+  // describes routes that the program already has.
   if (isFirstContract) {
     const compatible = facts.kind === 'class' || facts.compatible
     return changeOf({ ...module, facts: { ...facts, oldClass: routelessClass, compatible } }, known)
@@ -252,9 +258,8 @@ async function changeAt(module: ModuleFrom, sourceVersion: number, init: Upgrade
 }
 
 /**
- * Whether version `sourceVersion` already has the contract to which an upgrade leads, instead of the one from which it starts. Undefined if the
- * two contracts look the same, or if the local peer lacks the code for the comparison.
- *
+ * Whether version `sourceVersion` already has the upgrade's new contract, instead of its old one. Returns undefined if the two contracts
+ * look the same, or if the local peer lacks the code for the comparison.
  * @throws InstarError BadInput if the version has neither contract
  */
 async function isInstalled(
@@ -283,14 +288,14 @@ function classUpgradeOf(built: BuiltUpgrade, stated: StatedSteps, init: UpgradeI
   const { oldClass, newClass, program } = change.fields
   const before = classesAt(init.log, sourceVersion).get(oldClass ?? newClass)
   const inherited = init.base === undefined ? undefined : classesAt(init.log, init.base).get(newClass)
-  // Without the flag, a rollback would give a member of the cluster an old copy of its files.
+  // Without `replicated`, a rollback would restore an old copy of the files at one member of the cluster.
   if (traitsOf(before).isReplicated && program !== undefined && program.replicated === undefined)
     throw badInput(
       `The running version of ${newClass} is a replicated program, but the new one does not say so: add \`replicated: true\`, or \`replicated: false\` if it has left its cluster.`
     )
   const ofClass = stated.find(each => each.className === newClass)
   const steps = stepsToRun(built, ofClass, init.log)
-  // The `exact` of a revert is only its default.
+  // For a revert, `back: 'exact'` is only a default. Ignore it if migration steps must run, because only a snapshot can undo them.
   const rollback = rollbackModeOf(change, init.reverts !== undefined && steps.length > 0 ? undefined : init.back, steps)
   assertStillSupported(module.source, { ...change.fields, ...rollback }, before)
   const drops = [...new Set([...(change.drops ?? []), ...(init.drops ?? [])])]
@@ -332,7 +337,7 @@ export function twinHints(log: VersionLog, lowestServed: number): string[] {
   return [...supersededTwinHints(log), ...servedTwinHints(log, lowestServed)]
 }
 
-/** A peer that has not upgraded to a superseded twin deletes the twin's state. */
+/** Warns if the release supersedes a twin. A peer that serves the twin, but has not upgraded to it, deletes the twin's state. */
 function supersededTwinHints(log: VersionLog): string[] {
   return (log.at(-1)?.descriptor.supersedes ?? [])
     .filter(version => entryOf(log, version).descriptor.classes.some(({ future }) => future === 'twin'))
@@ -342,7 +347,7 @@ function supersededTwinHints(log: VersionLog): string[] {
     )
 }
 
-/** An upgrade that keeps the contract retires an older twin if it has a transform. */
+/** Warns if the release retires an older twin that peers still serve. This happens if the upgrade keeps the contract but has a transform. */
 function servedTwinHints(log: VersionLog, lowestServed: number): string[] {
   const version = log.length
   return [...classesAt(log, version).keys()].flatMap(className => {

@@ -1,4 +1,4 @@
-// What a draft is made from: the author's built code and options, and the knowledge of one peer.
+// The inputs of a draft: the author's built code and options, and what the local peer knows about the network.
 
 import type { BuiltBundle, ModuleFacts, ProgramFiles } from '@instar/bundler'
 import {
@@ -14,7 +14,7 @@ import {
 } from '@instar/core'
 import type { PeerStatus } from '@instar/node/control'
 
-/** An author's module, or the class of a published version. `source` names it in messages. */
+/** The built code of an author's module, or of a class in a published version. `source` is its name in messages. */
 export interface BuiltClass {
   readonly built: BuiltBundle
   readonly facts: ModuleFacts
@@ -29,14 +29,14 @@ export interface BuiltClass {
 export interface BuiltProgram {
   readonly program: Program
   readonly bundles: readonly ProgramFiles[]
-  /** The files in the folder `migrations`; see `Steps.files`. */
+  /** The step files in the folder `migrations`, with their hashes; see `Steps.files`. */
   readonly steps?: Steps['files'] | undefined
-  /** Those of them that the previous release had as plain files, without `migrations`. */
+  /** The step files that the previous release already contained as ordinary files, because it did not set `migrations`. */
   readonly shipped?: readonly string[]
   readonly hints: readonly string[]
 }
 
-/** A strategy, with the code of its scheduling functions. */
+/** A roll-out strategy, with the bundles of its scheduling functions. */
 export interface BuiltSchedule {
   readonly strategy: Strategy
   readonly bundles: readonly BuiltBundle[]
@@ -67,24 +67,30 @@ export interface UpgradeTerms {
 /** One value of `--from`, as in `--from 1=./from-one.ts`. */
 export interface NamedSourceVersion {
   readonly version: number
-  /** Absent if the release is built on that version. `none` leaves its peers without an upgrade. */
+  /**
+   * The module that upgrades from `version`, or `none` to leave the peers at that version without an upgrade. Absent if the release is
+   * built on that version.
+   */
   readonly entry?: string
 }
 
-/** The options that say on which versions and data a release builds (§4). */
+/** The command-line options that say on which versions a release is built, and whose data it can read (§4). */
 export interface RepairOptions {
   readonly supersedes?: number | 'none' | undefined
   readonly from?: readonly NamedSourceVersion[]
   readonly channel?: readonly string[]
-  /** The versions whose data the code reads. */
+  /** The versions whose data the new code can read as it is (`--reads`). */
   readonly reads?: readonly number[]
-  /** The release may end this served version and all older ones. */
+  /** The author allows the release to stop serving this version and all older ones (`--ends`). */
   readonly ends?: number | undefined
-  /** For the file of a step: the earlier step or the number of the version that has done the same, or `none`. See {@link otherSteps}. */
+  /**
+   * The values of `--had`. Maps a step file to the earlier step or version number that has made the same change, or to `none` if the step
+   * is new. See {@link otherSteps}.
+   */
   readonly had?: Readonly<Record<string, string>>
 }
 
-/** The key in `had` for `--had none`, which says that all other steps are new. */
+/** The key under which `had` stores a bare `--had none`, which declares that all steps without their own entry are new. */
 export const otherSteps = '*'
 
 /** What the local peer knows about the versions and the members. */
@@ -97,7 +103,7 @@ export interface Knowledge {
   }
 }
 
-/** What the author has chosen for a version, besides its code. */
+/** The author's settings for a version, such as its title and schedule. */
 export interface ReleaseTerms extends UpgradeTerms {
   readonly title: string
   readonly schedule: BuiltSchedule
@@ -109,10 +115,10 @@ export function badInput(message: string): InstarError {
   return new InstarError('BadInput', message)
 }
 
-/** The name of the class in the generated module of a program. */
+/** The name of the class in the module that Instar generates for a program that is released without a module. */
 export const routelessClass = 'Program'
 
-/** Returns only the class to which a module leads, so that the module can serve as a patch. */
+/** Strips the upgrade code from a module and keeps only its new class, so that the module can be released as a patch. */
 export function withoutUpgrade(module: BuiltClass): BuiltClass {
   const { newClass, contract, state, config, uses } = module.facts
   const facts = {

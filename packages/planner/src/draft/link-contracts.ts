@@ -19,10 +19,10 @@ import {
 } from '@instar/core'
 import { badInput, type BuiltClass } from './inputs.js'
 
-// A module contains copies of the contracts that it names, and no version numbers. These functions find the published contract for each
-// copy, by the hashes in the descriptors. So the build needs no code of other classes, and peers never compare contracts.
+// A module contains copies of the contracts that it calls, but no version numbers. These functions match each copy to a published contract,
+// by the hashes in the descriptors. So the build needs no code of other classes, and peers never compare contracts.
 
-/** Returns the value of `ClassUpgrade.contract`. */
+/** Returns the SHA-256 hash of a contract's name and methods, as stored in `ClassUpgrade.contract`. */
 export function contractHash({ name, methods }: ContractFacts): string {
   return sha256Hex(toCanonicalJson({ name, methods } as unknown as Json))
 }
@@ -51,7 +51,7 @@ export function linkContracts(
       `Entry ${index + 1} of \`simulations\` in ${source} matches ${version === undefined ? 'no upgrade' : 'several upgrades'} whose old version peers can serve. It needs the two contracts and the model of exactly one: correct or remove it.`
     )
   })
-  // An upgrade that is released again is a patch, and brings its own simulation object.
+  // An upgrade that is released a second time becomes a patch, and its simulation object replaces that of its first release.
   const own = upgrade.compatible
     ? replaced(facts)
         .slice(0, 1)
@@ -71,9 +71,9 @@ export function linkContracts(
 }
 
 /**
- * Refuses an upgrade that seems to be released again although its two contracts look the same. The build would take it for a further
- * upgrade, whose transform would convert the state a second time. Only the module's name tells the two cases apart.
- *
+ * Refuses a module that looks like an upgrade that is already published. If the upgrade's old and new contracts look the same, the build
+ * would treat the module as a new upgrade. Its transform would then convert the state a second time. Only the module's file name
+ * distinguishes the two cases.
  * @throws InstarError BadInput
  */
 export function assertNotRepeated(log: VersionLog, { facts, built, source }: BuiltClass, start: number): void {
@@ -116,7 +116,10 @@ function idsLike(log: VersionLog, contract: ContractFacts): Array<string | undef
   return [...new Set(versions.map(({ version }) => contractIdOf(log, { className: contract.name, version })))]
 }
 
-/** Returns the versions up to `start` whose past simulation object has the model and the contracts of `mended`, the newest first. */
+/**
+ * Returns the versions up to `start` whose past simulation object has the same model and contracts as the corrected upgrade `mended`. The
+ * newest comes first.
+ */
 function upgradesLike(log: VersionLog, className: string | undefined, start: number, mended: ModuleFacts): number[] {
   const lineage = className === undefined ? undefined : findLineage(log, className, start)
   if (lineage === undefined || mended.oldContract === undefined) return []

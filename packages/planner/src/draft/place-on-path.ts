@@ -1,5 +1,6 @@
-// Decides from which versions a release upgrades (§4). The release follows one version in each of its channels, and so supersedes the later
-// ones there. It can also include versions of other channels. Without channels, this is one base and the versions above it.
+// Decides from which versions a release upgrades (§4). In each of its channels, the release follows one version (its base), and supersedes
+// the later versions of that channel. It can also include the changes of versions from other channels. In a network without channels, the
+// release has one base, and supersedes all versions above it.
 import {
   ancestryOf,
   baseOf,
@@ -25,19 +26,19 @@ import type { PeerStatus } from '@instar/node/control'
 import { admittedPeersOf, badVersionsOf, newestStableOf, type PeerProgress } from '../roll-out/roll-out.js'
 import { badInput, type RepairOptions } from './inputs.js'
 
-/** The place of the next version on the upgrade path of each of its channels. A *base* is a version that it follows. */
+/** The position of the next version on the upgrade path of each of its channels. A *base* is the version that it directly follows in a channel. */
 export interface PlaceOnPath {
-  /** Its base in each channel. Absent in a network without channels. */
+  /** The base version in each channel. Absent in a network without channels. */
   readonly channels?: Readonly<Record<string, number>>
-  /** The base in the first channel. A module without `--from` is written for it. */
+  /** The base version in the first channel. A module without `--from` upgrades from this version. */
   readonly mainBase: number
-  /** The newest comes first. */
+  /** The versions that the release supersedes, newest first. */
   readonly supersedes: readonly number[]
-  /** The versions of other channels whose changes it contains. */
+  /** The versions of other channels whose changes the release contains. */
   readonly includes: readonly number[]
 }
 
-/** Returns the channels that `--channel` names. The stable channel comes first. */
+/** Returns the channels that `--channel` names, with `all` expanded. The stable channel comes first. */
 export function channelsNamed(
   names: readonly string[] = [stableChannel],
   log: VersionLog,
@@ -48,7 +49,7 @@ export function channelsNamed(
   return [...named].sort((a, b) => Number(b === stableChannel) - Number(a === stableChannel) || (a < b ? -1 : 1))
 }
 
-/** Returns the place of a version that follows these bases. */
+/** Computes the position of a new version that follows the given base in each channel, including the versions that it supersedes. */
 export function placeAfter(
   log: VersionLog,
   bases: Readonly<Record<string, number>>,
@@ -61,10 +62,10 @@ export function placeAfter(
     return { mainBase, supersedes: later.reverse(), includes: [] }
   }
   const left = entries.flatMap(([channel, base]) => upgradePathOf(log, channel).filter(each => each > base))
-  // Peers can still run what those versions have superseded.
+  // Also supersede the versions that those versions have superseded, because peers can still run them.
   const all = new Set(left.flatMap(each => [each, ...entryOf(log, each).descriptor.supersedes]))
   const supersedes = [...all].sort((a, b) => b - a)
-  // A release that supersedes a version does so in all its channels.
+  // Superseding applies to all channels of the release. So if a channel's path to its base contains a superseded version, move that base before it.
   for (const [channel, base] of entries) {
     const first = upgradePathTo(log, { since: 1, className: '', channel }, base).find(each => all.has(each))
     if (first !== undefined)
@@ -83,27 +84,30 @@ export function parentsOfPlace({ channels = {}, mainBase, includes }: PlaceOnPat
 }
 
 /**
- * Returns the source versions for which code without `--from` can be written, the most likely first. All parents come before a superseded version,
- * because code for a parent may repeat that version's migration.
+ * Returns the source versions that a module without `--from` may be written for, the most likely first. Parent versions come before
+ * superseded ones, because code for a parent may repeat the migration of a superseded version.
  */
 export function defaultSourceVersionsOf(place: PlaceOnPath): readonly number[] {
   return [...parentsOfPlace(place), ...place.supersedes]
 }
 
-/** Returns the versions that `--from` names without a module. */
+/** Returns the versions on which the author says that the code is built: those that `--from` names without a module. */
 export function builtOn({ from = [] }: RepairOptions): readonly number[] {
   return from.filter(each => each.entry === undefined).map(each => each.version)
 }
 
-/** What the author's options and the bad versions make of a release. `hints` say why it supersedes versions by default. */
+/**
+ * The position of a release, chosen from the author's options and the known bad versions. `hints` explain why the release supersedes
+ * versions by default.
+ */
 export interface ChosenPlace extends PlaceOnPath {
   readonly hints: readonly string[]
 }
 
 /**
- * Applies `--channel`, `--from` and `--supersedes`. By default, the release supersedes the versions of `badVersionsOf`.
- *
- * @param promoted the version whose code the release has. A new channel starts from it
+ * Chooses the position of a release from `--channel`, `--from` and `--supersedes`. By default, the release supersedes the bad versions that
+ * `badVersionsOf` returns.
+ * @param promoted for a promotion, the version whose code is released again. A new channel starts from that version
  * @throws InstarError BadInput
  */
 export function choosePlace(
@@ -170,12 +174,15 @@ function assertVersionsExist(
   }
 }
 
-/** The upgrade path of the members of one channel that run the same version. A channel without members has the upgrade path of a newcomer. */
+/**
+ * The upgrade path of those members of one channel that run the same version. For a channel without members, it is the path that a new
+ * member would take.
+ */
 export interface PathPlan {
   readonly channel: string
   readonly running: number
   readonly peersCount: number
-  /** The versions to come. */
+  /** The versions that these members will install, in order. */
   readonly versions: readonly number[]
   /** Set if no upgrades lead to the newest version of the channel. */
   readonly hasNoPath?: true
@@ -183,7 +190,10 @@ export interface PathPlan {
 
 type Member = Pick<PeerProgress, 'channel' | 'running'>
 
-/** Lists the upgrade paths in all channels. Undefined for a network without channels, and for an update of Instar. @param log ends with the release */
+/**
+ * Lists the upgrade paths in all channels. Returns undefined for a network without channels, and for an update of Instar.
+ * @param log all versions, with the new release as the last
+ */
 export function planPaths(log: VersionLog, members: readonly Member[]): PathPlan[] | undefined {
   const { descriptor } = entryOf(log, log.length)
   const channels = new Set([...channelsOfLog(log), ...members.map(channelOf)])

@@ -1,20 +1,21 @@
-// Instar cannot know from which sources an author has built a release, or which data that code reads. It asks, and it asks everything at once.
+// Instar cannot know from which sources an author has built a release, or which data that code reads. So it asks the author, and reports
+// all its questions together in one error.
 
 import { InstarError, isStepFile } from '@instar/core'
 import { otherSteps, type RepairOptions } from './inputs.js'
 
-/** Something that only the author can decide. */
+/** A question about a release that only its author can answer. */
 export interface Question {
-  /** The facts, the question, and what to do if the answer is no. */
+  /** The text for the author: the facts, the question, and what to do if the answer is no. */
   readonly text: string
-  /** The options that answer yes. The author must replace a value in angle brackets, such as `<module>`. */
+  /** The command-line options with which the author answers yes. The author must replace a value in angle brackets, such as `<module>`. */
   readonly answer: Omit<RepairOptions, 'channel'>
 }
 
-/** The error for a release with open questions. */
+/** The error for a release that cannot be drafted until the author answers some questions. */
 export class OpenQuestions extends InstarError {
   readonly questions: readonly Question[]
-  /** The words to add to the command line, if the answer to all questions is yes. */
+  /** The arguments to add to the command line if the answer to all questions is yes. */
   readonly options: readonly string[]
 
   constructor(questions: readonly Question[]) {
@@ -27,8 +28,8 @@ export class OpenQuestions extends InstarError {
 }
 
 /**
- * Returns the result of `draft`. If that has questions, it tries again with their answers, because an answer can raise further questions.
- *
+ * Calls `draft`, and returns its result if it raises no questions. Otherwise calls it again as if the author had answered yes, because an
+ * answer can raise further questions.
  * @throws OpenQuestions with the questions of all rounds
  */
 export async function askAtOnce<Choices extends RepairOptions, T>(
@@ -56,12 +57,15 @@ export async function askAtOnce<Choices extends RepairOptions, T>(
   throw new OpenQuestions(asked)
 }
 
-/** @throws OpenQuestions if there are any */
+/**
+ * Throws if the list contains any question for the author.
+ * @throws OpenQuestions
+ */
 export function assertAnswered(questions: readonly Question[]): void {
   if (questions.length > 0) throw new OpenQuestions(questions)
 }
 
-/** Adds an answer to the author's options, apart from the values that the author must fill in. */
+/** Adds an answer to the author's options. Leaves out placeholders that the author must fill in, such as `<module>`. */
 function withAnswer<Choices extends RepairOptions>(
   choices: Choices,
   { supersedes, ends, from = [], reads = [], had = {} }: Question['answer']

@@ -4,14 +4,15 @@ import { badInput } from './inputs.js'
 
 /**
  * Chooses the rollback mode of a class upgrade. The default is:
- * - `copy` for a program that is not replicated and has no reverse transform or runs a step, because many programs convert their files when they start
+ * - `copy` for a program that is not replicated and has no reverse transform or runs a step, because many programs convert their files when
+ *   they start
  * - `exact` for an upgrade that keeps both states up to date (a twin), an extension, or a compatible upgrade without a transform
  * - `transform` for an upgrade with a reverse transform
  * - `none` for a new class, and for a replicated program that cannot roll back exactly
  * - `copy` otherwise
  *
  * @param chosen the value of `--back`
- * @param steps the steps that a peer may run. Only the snapshot undoes them
+ * @param steps the migration steps that a peer may run. Only restoring the snapshot can undo them
  * @throws InstarError `BadInput` if the code does not support the chosen mode
  */
 export function rollbackModeOf(

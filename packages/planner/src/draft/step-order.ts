@@ -1,5 +1,5 @@
-// Peers run steps in the order of their names, and that order can never change. Tools such as Flyway order by the leading number instead,
-// which can have several parts. The two orders differ for `V1__table` and `V1.1__column`.
+// Peers run migration steps in the order of their names, and that order can never change. Tools such as Flyway instead sort by the leading
+// number, which can have several parts. For example, the two orders differ for `V1__table` and `V1.1__column`.
 
 import { sortSteps, type Steps } from '@instar/core'
 import { badInput } from './inputs.js'
@@ -8,8 +8,8 @@ import { badInput } from './inputs.js'
 const numberPattern = /^(\D*)(\d+(?:\.\d+|[_-]\d+(?![a-z\d]))*)/
 
 /**
- * Refuses a step that would run before one with a lower number. Two published steps may stay misordered, because data records their names.
- *
+ * Refuses a new step that would run before a step with a lower number. Two published steps may stay in the wrong order, because their names
+ * are already recorded in the peers' data.
  * @param earlier the steps of all earlier versions
  * @throws InstarError BadInput
  */

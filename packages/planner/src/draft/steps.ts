@@ -1,4 +1,5 @@
-// Writes down which steps a release needs and reads. Each peer compares that with its own record, so nothing here guesses what has run where.
+// Determines which migration steps a release needs, and which further steps it tolerates in the data. Each peer compares these lists with
+// its own record of completed steps, so this module never guesses which steps have run at which peer.
 
 import {
   entryOf,
@@ -24,14 +25,17 @@ import { builtOn, parentsOfPlace, type PlaceOnPath } from './place-on-path.js'
 import type { Question } from './questions.js'
 import { assertStepOrder } from './step-order.js'
 
-/** What the steps of a release follow from, besides its files. */
+/** The inputs, other than the step files, that determine the migration steps of a release. */
 export interface StepSources extends Pick<Knowledge, 'log' | 'status'>, Pick<RepairOptions, 'reads' | 'had'> {
   readonly place: PlaceOnPath
   /** The versions on which the code is built. Default: the parents of `place`. */
   readonly builtOn?: readonly number[]
 }
 
-/** Returns the steps of the release that has these files. @throws InstarError BadInput */
+/**
+ * Returns the migration steps that the descriptor lists for a release with these step files.
+ * @throws InstarError BadInput
+ */
 export function draftSteps(files: Steps['files'], lineage: Lineage | undefined, sources: StepSources): Steps {
   const parents = parentsOfPlace(sources.place)
   const { log, status, place, reads = [], builtOn = parents } = sources
@@ -41,12 +45,13 @@ export function draftSteps(files: Steps['files'], lineage: Lineage | undefined, 
   const at = (version: number): Steps => stepsAt(log, lineage, version)
   const { [otherSteps]: _, ...answers } = sources.had ?? {}
   const names = { had: recordedNamesOf(files, earlier, answers) }
-  // Where channels meet, `--reads` says that the code lacks the changes of one of them.
+  // If a release merges channels, naming a parent in `--reads` means that the code reads that parent's data but lacks its changes.
   const onlyRead = parents.filter(each => reads.includes(each))
   const gone = builtOn
     .filter(each => !isReverted(status, each) && (!onlyRead.includes(each) || onlyRead.length === parents.length))
     .flatMap(version => {
-      // The folder of a repair says which files of the bad release it keeps. It cannot say that of the files that were gone before.
+      // A repair's folder shows which step files of the superseded release it keeps. The folder cannot show that for files that were
+      // removed before that release, so those steps stay needed.
       const needed = place.supersedes.includes(version)
         ? at(version).gone.filter(each => !place.supersedes.map(stepOfVersion).includes(each))
         : neededSteps(at(version))
@@ -64,7 +69,10 @@ export function draftSteps(files: Steps['files'], lineage: Lineage | undefined, 
   return { ...steps, accepted: sortSteps(readable).filter(each => !needed.has(each)) }
 }
 
-/** Returns for each known step the name under which data records it. An answer of `--had` holds for all later releases. */
+/**
+ * Maps each known step to the name under which the peers' data records it. A mapping that the author gives with `--had` also applies to all
+ * later releases.
+ */
 function recordedNamesOf(files: Steps['files'], earlier: readonly Steps[], answers: Steps['had']): Steps['had'] {
   const known = new Map(
     earlier.flatMap(steps => Object.keys(steps.files).map(each => [each, recordedName(steps, each)]))
@@ -95,12 +103,12 @@ export async function publishedCodeAt(
   return { ...module, builtProgram: builtProgram && { ...builtProgram, steps } }
 }
 
-// A peer knows a step only by its name. These questions keep one change from running under two names, or from reaching code that lacks it.
+// A peer identifies a migration step only by its name. The following questions prevent one change from running twice under two names, and
+// from being applied to data whose code does not support it.
 
 /**
- * Returns the open questions on the steps of the last version of the log.
- *
- * @param shipped the steps whose files the previous release had, although it had no `--migrations`
+ * Returns the questions that the author must still answer about the migration steps of the last version in the log.
+ * @param shipped the steps whose files the previous release already contained, although it had no `--migrations`
  */
 export function stepQuestions(log: VersionLog, choices: RepairOptions, shipped: readonly string[] = []): Question[] {
   const { had = {} } = choices
@@ -123,7 +131,10 @@ export function stepQuestions(log: VersionLog, choices: RepairOptions, shipped: 
   })
 }
 
-/** Asks whether one of the `open` files does what a step has done that the release lacks. Two steps that one release reads are different. */
+/**
+ * Asks whether one of the `open` step files is a renamed version of an earlier step that this release lacks. Two steps count as different
+ * if an earlier release lists both.
+ */
 function renamingQuestion(
   log: VersionLog,
   steps: Steps,
@@ -131,7 +142,7 @@ function renamingQuestion(
   earlier: readonly Steps[]
 ): Question | undefined {
   const { descriptor } = entryOf(log, log.length)
-  // After a revert, the author goes on from the reverted files.
+  // After a revert, the author usually continues from the files of the reverted release, so compare with those too.
   const previous = [...parentsOf(descriptor), ...descriptor.supersedes].flatMap(version => {
     const { reverts, supersedes } = entryOf(log, version).descriptor
     return reverts === undefined ? version : [version, ...supersedes]
@@ -171,13 +182,16 @@ function renamingQuestion(
   }
 }
 
-/** Until a release has files, the migrations of Instar 0.3.0 stand for them. */
+/** Returns the step files of a release. If it has none, returns the `--migrate` commands of Instar 0.3.0, which count as steps. */
 function ownStepsOf(steps: Steps): string[] {
   const files = Object.keys(steps.files).filter(isStepFile)
   return files.length > 0 ? files : readableSteps(steps).filter(each => !isStepFile(each))
 }
 
-/** Asks before a release for several channels gives one of them a step of the other, although its own folder lacks that step. */
+/**
+ * Asks the author before a release for several channels runs a step from one channel at the peers of another, although the release's own
+ * folder lacks that step.
+ */
 function foreignQuestions(
   log: VersionLog,
   { gone }: Steps,

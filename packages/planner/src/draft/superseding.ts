@@ -29,13 +29,16 @@ import type { ClassChange } from './class-change.js'
 import { defaultSourceVersionsOf, type PlaceOnPath } from './place-on-path.js'
 import { badInput, type BuiltClass } from './inputs.js'
 
-// Peers can upgrade to a repair from several versions, its source versions (§4). A module is written for the state of one source version. It is reused only
-// for source versions with the same layout, because the same contract says nothing about the stored data.
+// Peers can upgrade to a repair from several versions, which are its source versions (§4). Each module is written for the state of one
+// source version. It is reused only for source versions with the same state layout, because equal contracts do not imply equal stored data.
 
-/** A built module. `from` is the version that the author has named for it with `--from`. */
+/** A built module with its source version. `from` is the version that the author has named for the module with `--from`. */
 export interface ModuleFrom extends BuiltClass {
   readonly from?: number | undefined
-  /** Set if `from` is a further source version of the main module: one of `--reads`, or one in another channel. */
+  /**
+   * Set if the author has not named `from` with `--from`. It is then an additional source version of the main module, taken from `--reads`
+   * or from another channel.
+   */
   readonly isImplied?: boolean
   /** The source versions that get no upgrade from this module, even if it fits their layout. */
   readonly notFrom?: readonly number[]
@@ -49,8 +52,7 @@ export interface BuiltUpgrade {
 }
 
 /**
- * Gives each module its source versions. A module without `--from` is for the first of the default source versions that no other module covers.
- *
+ * Assigns source versions to each module. A module without `--from` gets the first default source version that no other module covers.
  * @returns the upgrades, the newest source version first
  * @throws InstarError BadInput if a module has no source version
  */
@@ -83,7 +85,8 @@ export async function assignSourceVersions(
         `No peer would use ${module.source}, because another module upgrades to ${newClass} from the same version: leave one of them out.`
       )
   }
-  // An extension keeps the state. So a plain class also repairs a superseded extension, unless the class lacks one of its additions.
+  // An extension does not change the state. So a plain class can also upgrade from a superseded extension, unless the class lacks one of
+  // the extension's additions.
   for (const { module, sourceVersion: first } of own.filter(
     each => each.module.from === undefined && each.module.facts.kind === 'class'
   ))
@@ -91,7 +94,7 @@ export async function assignSourceVersions(
       const { newClass } = module.facts
       if (cover(newClass, sourceVersion) !== undefined || !sharesState(log, newClass, first, sourceVersion)) continue
       const change = await changeAt(module, sourceVersion).catch((thrown: unknown) => {
-        // The release asks for another module if a peer runs that version.
+        // Ignoring the error is safe: if a peer runs that version, a later check asks the author for another module.
         if (!(thrown instanceof InstarError)) throw thrown
       })
       if (change !== undefined) own.push({ sourceVersion, module, change })
@@ -104,7 +107,7 @@ export async function assignSourceVersions(
     )
 }
 
-/** The author's modules for one source version come first, and the implied source versions last. */
+/** Returns the priority of a module. Modules with an explicit `--from` rank highest, and modules with an implied source version rank lowest. */
 function rankOf({ from = 0, isImplied }: ModuleFrom): number {
   return isImplied === true ? -1 : from
 }
@@ -120,7 +123,7 @@ function fits(log: VersionLog, { sourceVersion, module, change: { fields } }: Bu
   return layoutOf(log, name, other) === layoutOf(log, name, sourceVersion)
 }
 
-/** Returns those of these source versions from which some class needs an upgrade and has none. */
+/** Returns the versions in `sourceVersions` from which at least one class needs an upgrade but has none. */
 export function versionsWithoutUpgrade(
   built: readonly BuiltUpgrade[],
   log: VersionLog,
@@ -157,15 +160,15 @@ export function assertNotOlderCode(
   )
 }
 
-/** Returns what identifies the code of a class upgrade. */
+/** Returns the bundle ids of a class upgrade and of its program files. Two upgrades with equal results have the same code. */
 export function codeOf(upgrade: ClassUpgrade | undefined): unknown[] {
   return [upgrade?.bundle, filesOfProgram(upgrade?.program)]
 }
 
-// A transform belongs to one upgrade from one version. No later release inherits or includes it, so the author decides what happens to data
-// that has not had it.
+// A transform belongs to one upgrade from one source version, and later releases do not inherit it. So the author must decide what happens
+// to data on which the transform has not run.
 
-/** Returns the versions whose transforms the code of `versions` has, but the state of `sourceVersion` lacks. */
+/** Returns the versions whose transforms the code of `versions` relies on, but which have not run on the state of `sourceVersion`. */
 export function transformsAfter(log: VersionLog, sourceVersion: number, versions: readonly number[]): number[] {
   return [...classesAt(log, sourceVersion).keys()]
     .flatMap(name => findLineage(log, name, sourceVersion) ?? [])
@@ -174,12 +177,15 @@ export function transformsAfter(log: VersionLog, sourceVersion: number, versions
     )
 }
 
-/** Whether the release of `version` needs an earlier migration as a step. */
+/** Whether the release `version` lists the migration of the earlier version `migration` among its required steps. */
 function isStep(log: VersionLog, lineage: Lineage, migration: number, version: number): boolean {
   return leastRecord(stepsAt(log, lineage, version)).includes(stepOfVersion(migration))
 }
 
-/** Refuses a new transform outside the stable channel, because no promotion could take it along. @throws InstarError BadInput */
+/**
+ * Refuses a new transform in a release that is not for the stable channel, because a later promotion could not include the transform.
+ * @throws InstarError BadInput
+ */
 export function assertTransformIsForStable(log: VersionLog): void {
   const { descriptor } = entryOf(log, log.length)
   const hasTransform = (version: number): boolean =>
@@ -192,11 +198,10 @@ export function assertTransformIsForStable(log: VersionLog): void {
 }
 
 /**
- * Returns the source versions at which the release would leave a transform out, or could run it twice.
- *
- * @param log ends with the release
- * @param builtOn the versions whose code the release continues
- * @param decided the source versions for which the author has named a module, or has said that the code reads them
+ * Returns the source versions from which the new release would skip a transform, or could run one twice.
+ * @param log all versions, with the new release as the last
+ * @param builtOn the versions on whose code the release is built
+ * @param decided the source versions for which the author has named a module, or has said that the code reads their data
  */
 export function undecidedSourceVersions(
   log: VersionLog,
@@ -215,7 +220,7 @@ export function undecidedSourceVersions(
     const lacked = missingMigrations(log, lineage, sourceVersion, builtOn).find(each => {
       const earlier = migrationAt(log, lineage, each)
       if (isStep(log, lineage, each, version)) return false
-      // The module that leads to a contract brings the transform of that change.
+      // A module that changes the contract contains the transform for that change itself, so that transform is not missing.
       if (kept.includes(each))
         return !isStep(log, lineage, each, each) && (compatible || isExtension(upgrade) || earlier?.compatible)
       return isOnSameState(upgrade) && (isExtension(upgrade) || earlier?.contract === contract) && !isOldCode

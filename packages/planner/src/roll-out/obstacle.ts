@@ -1,4 +1,5 @@
-// Says when `instar release` stops following a roll-out (promises B and C). The advice comes from the core's table.
+// Decides when `instar release` stops following a roll-out and reports a blocker (promises B and C in docs/internals/rules.md). The
+// remedies come from the advice table of the core.
 import {
   adviceOn,
   adviceOnSkip,
@@ -34,32 +35,35 @@ import {
 } from './roll-out.js'
 import { canSkip } from './predictions.js'
 
-/** Why a roll-out cannot finish without a person. `error` is a sentence without a full stop, and `next` has the remedy. */
+/** The reason why a roll-out cannot finish until a person acts. `error` is a sentence without a full stop, and `next` describes the remedy. */
 export interface Obstacle {
   readonly peer?: string
-  /** Set if a version has failed or is inconclusive at that peer. */
+  /** Set if a version has failed or is inconclusive at `peer`. */
   readonly trouble?: Problem
   readonly error: string
   readonly next: string
   readonly remedies?: readonly Remedy[]
-  /** The obstacle must last for this many times `--timeout`, because it may end by itself. */
+  /**
+   * The grace period, as a multiple of `--timeout`. The command reports the blocker only after this time, because the blocker may clear by
+   * itself.
+   */
   readonly patience: number
-  /** Set if other peers can go on. The command then follows them first. */
+  /** Set if the blocker affects only this peer. The command then keeps following the other peers before it reports the blocker. */
   readonly isLocal?: boolean
 }
 
-/** Returns the live peers of its channels that have not committed a version, or at which it has failed since. */
+/** Returns the live peers that should get a version but have not committed it, or at which it has failed after the commit. */
 export function pendingPeersOf(log: VersionLog, status: PeerStatus, version: number): readonly PeerProgress[] {
   return peersGetting(log, status, version).filter(
     each => each.floor < version || failureAt(each, version) !== undefined
   )
 }
 
-/** Returns the peers that can hold up an update of Instar. A silent peer counts if the update has failed there, or restarts it. */
+/** Returns the peers that can delay an update of Instar. A silent peer counts if the update has failed there, or is restarting that peer. */
 function updatingPeersOf(status: PeerStatus, version: number): readonly PeerProgress[] {
   return (
     allMembersOf(status)
-      // A peer lists a committed version only to report trouble of the service.
+      // Ignore committed versions. A peer announces them only to report a problem of the service, which does not concern the update.
       .map(at => ({ ...at, versions: at.versions.filter(each => each.phase !== 'committed') }))
       .filter(at => at.reachable || isInstalling(at, version) || failureAt(at, version) !== undefined)
   )
@@ -69,15 +73,18 @@ function isInstalling({ versions }: PeerProgress, version: number): boolean {
   return versions.some(each => each.version === version && occupiesLimit(each.phase))
 }
 
-/** With the default timeout, this is long enough for the next wave to pass over a blocked peer. */
+/**
+ * The grace period for a waiting peer, as a multiple of `--timeout`. With the default timeout, it is long enough for the next wave to start
+ * without a blocked peer.
+ */
 const longPatience = 3
 
-/** Returns what keeps the last version of the log from reaching all live peers, if a person must act. */
+/** Returns the blocker that keeps the last version of the log from reaching all live peers. Returns undefined if no person needs to act. */
 export function obstacleOf(log: VersionLog, status: PeerStatus): Obstacle | undefined {
   const version = log.length
   const isUpdate = updateAt(log, version) !== undefined
   const behind = isUpdate ? updatingPeersOf(status, version) : pendingPeersOf(log, status, version)
-  // An operator may take weeks to answer, so the command does not wait for that.
+  // Ignore peers that wait for their operator's approval, which may take weeks.
   const pending = behind.filter(each => !awaitsConsent(log, each, version))
   if (pending.length === 0) return undefined
   const fork = status.trust.forks.find(each => each <= version)
@@ -105,10 +112,10 @@ function isBusy(status: PeerStatus, { versions }: PeerProgress): boolean {
     .some(({ phase }) => occupiesLimit(phase) || phase === 'introducing' || phase === 'probation')
 }
 
-/** Goes through the versions that a peer must still pass, and returns the first obstacle. */
+/** Checks the versions that a peer must still commit, in order, and returns the first blocker. */
 function obstacleAt(log: VersionLog, status: PeerStatus, at: PeerProgress): Obstacle | undefined {
   const { floor, running, versions } = at
-  // Only a repair ends a trial. After a change of the channel, the next version need not be one.
+  // Only a repair can end the trial of the running version. If the peer has changed its channel, the next version on its path may not be a repair.
   const [next] = upgradePathOf(log, channelOf(at), running)
   const isUnrepaired = next !== undefined && !entryOf(log, next).descriptor.supersedes.includes(running)
   for (const { version } of log.slice(Math.min(floor, log.length - 1))) {
@@ -125,14 +132,15 @@ function obstacleAt(log: VersionLog, status: PeerStatus, at: PeerProgress): Obst
       if (problem === undefined) continue
     }
     const skips = canSkip(log, status, at, version)
-    // The peer announces its skip only when it has learned of the later version.
+    // Allow a grace period if the peer can skip this version. It announces the skip only after it has received the later version.
     const found = {
       ...toObstacle(log, at, problem, halt),
       ...(skips && version < log.length && !isWait(problem.code) && { patience: 1 })
     }
-    // Only a release ends the wait for a step.
+    // A peer that waits because of migration steps needs a new release, so report that blocker without a grace period.
     if (isWait(problem.code)) return problem.code === 'steps' && !skips ? { ...found, patience: 0 } : found
-    // A plain release supersedes neither a resumed version, nor one that the author's peer has passed.
+    // By default, a release does not supersede a resumed version, or a version that the author's peer is already past. In those cases, add
+    // advice on how to skip the version.
     if (version === log.length && (halt !== undefined || there?.isExcused !== true)) return found
     return { ...found, ...adviceOnSkip(problem, settingAt(log, at), skips), isLocal: true }
   }
@@ -144,7 +152,10 @@ function settingAt(log: VersionLog, { running }: PeerProgress) {
   return { log, running, channel: descriptor.channels && channelsOf(descriptor).join() }
 }
 
-/** @param error the words for a problem that the peer does not announce itself */
+/**
+ * Converts a peer's problem to a blocker with a remedy.
+ * @param error the message for a problem that the peer does not announce itself, such as a halt
+ */
 function toObstacle(log: VersionLog, at: PeerProgress, problem: Problem, error?: string): Obstacle {
   const { next, remedies } = adviceOn(problem, settingAt(log, at))
   const found = { peer: at.peer, error: error ?? wordsThere(problem, at.peer), next, remedies }
@@ -156,13 +167,14 @@ function toObstacle(log: VersionLog, at: PeerProgress, problem: Problem, error?:
 
 function mayEndSoon({ versions, running }: PeerProgress, { code, version }: Problem): boolean {
   const { hasFailed = false, isExcused = false } = versions.find(each => each.version === version) ?? {}
-  // A trial can recover, for example when its caches are warm. A resume that is on its way ends the inconclusive result of a replay.
+  // An inconclusive trial can still pass, for example once its caches are warm. A version that a replay has caught continues once the
+  // authors' resume reaches the peer.
   if (isInconclusiveCode(code)) return code === 'inconclusiveTrial' || (code === 'caught' && isExcused)
-  // A peer whose old version does not start either keeps trying, because a server may be down.
+  // If the old version does not start either, the peer keeps retrying, because the cause may be temporary, such as a server that is down.
   return (code === 'failed' && hasFailed && running < version) || versions.some(each => each.phase === 'rollingBack')
 }
 
-/** Like {@link obstacleAt}, for an update of Instar, which waits for no earlier version. */
+/** Like {@link obstacleAt}, but for an update of Instar, which does not wait for earlier versions. */
 function updateObstacleAt(log: VersionLog, at: PeerProgress): Obstacle | undefined {
   const [problem] = problemsAt(at, log.length)
   const found =
@@ -176,13 +188,16 @@ function silenceObstacle({ peer, lastHeardMs = 0 }: PeerProgress): Obstacle | un
   return { peer, error, next: 'Start the peer again, or read its log.', patience: 0, isLocal: true }
 }
 
-/** Describes a peer that runs a version from which `version` has no upgrade. Undefined while the peer waits for its operator. */
+/**
+ * Returns the blocker for a peer that is left behind, because `version` has no upgrade from the version that the peer runs. Returns
+ * undefined while the peer waits for its operator's approval.
+ */
 function leftBehind(log: VersionLog, at: PeerProgress, version: number): Obstacle | undefined {
   const isRevert = entryOf(log, version).descriptor.reverts === 'snapshot'
   const back = at.versions.find(each => each.phase === 'rollingBack')
   const there = back ?? at.versions.find(each => isRevert && each.version === version)
   const code = isRevert && version === log.length ? 'notReverted' : 'noUpgrade'
-  // An operator may take any time to approve, as with a manual schedule.
+  // Waiting for an operator's approval is not a blocker. It may take any time, as with a manual schedule.
   if (code === 'notReverted' && there?.code === 'approval') return undefined
   const reason = there?.reason ?? (isRevert ? 'it has not responded' : `version ${version} has no upgrade from it`)
   const error = `Peer ${shortPeer(at.peer)} stays at version ${at.running}: ${reason}`
@@ -198,9 +213,8 @@ function forkWords(version: number): { readonly error: string; readonly next: st
 }
 
 /**
- * Checks that no version is forked. A fork stops all later versions too, so no release can get anywhere (R20).
- *
- * @throws InstarError ProposalConflict, for which {@link isFork} holds
+ * Throws if any version is forked. A fork also blocks all later versions, so no peer would install a new release (R20).
+ * @throws InstarError ProposalConflict, which {@link isFork} recognises
  */
 export function assertNotForked({ trust }: Pick<PeerStatus, 'trust'>): void {
   const [forked] = trust.forks
@@ -209,7 +223,7 @@ export function assertNotForked({ trust }: Pick<PeerStatus, 'trust'>): void {
   throw new InstarError('ProposalConflict', `${error}. ${next}`, { detail: { forked } })
 }
 
-/** Whether an error reports a fork. Another attempt cannot help then. */
+/** Whether an error reports a forked version. Retrying does not help after such an error. */
 export function isFork(thrown: unknown): boolean {
   return thrown instanceof InstarError && 'forked' in thrown.detail
 }

@@ -1,4 +1,4 @@
-// Predicts from the announcements what members will do with a release. Each peer decides by itself, from its own record.
+// Predicts from the announcements what members will do with a release. These are only predictions, because each peer decides from its own records.
 
 import {
   baseOf,
@@ -44,7 +44,7 @@ import {
 export function canSkip(log: VersionLog, status: PeerStatus, at: PeerProgress, version: number): boolean {
   const found = findLineage(log, at.class, at.running)
   if (found === undefined || at.running >= version) return false
-  // A peer whose old version does not start either keeps trying the new one.
+  // If the old version does not start either, the peer keeps retrying the new version instead of skipping it.
   if (at.versions.some(each => each.version === version && each.hasFailed)) return false
   const lineage = { ...found, ran: [at.running], channel: at.channel }
   const record = [...leastRecord(stepsAt(log, lineage, at.running)), ...(at.extraSteps ?? [])]
@@ -59,19 +59,19 @@ export function canSkip(log: VersionLog, status: PeerStatus, at: PeerProgress, v
       unusable.add(each)
     } else if (each > version) return canFollowSkip(upgrade)
   }
-  // The later version is not released yet.
+  // The log has no later version to skip to yet. Assume that a future release will allow the skip.
   return version === log.length && failureAt(at, version) !== undefined
 }
 
-/** What the last version of a log does to the data of one member. */
+/** The migration steps that the last version of a log will run on the data of one member. */
 interface MemberPlan {
   readonly peer: string
   readonly plan: StepPlan
-  /** The steps that the data has had, and whose files the release changes. */
+  /** The steps that have already run on the data, but whose files the release changes. */
   readonly changed: readonly string[]
 }
 
-/** Returns what the last version of the log does at each member that gets it, live or silent. */
+/** Predicts which migration steps the last version of the log runs at each member that gets it, whether live or silent. */
 export function stepPlansOf(log: VersionLog, status: PeerStatus): MemberPlan[] {
   return (log.some(each => each.descriptor.steps) ? admittedPeersOf(status) : []).flatMap(member => {
     const { peer, running, extraSteps = [] } = member
@@ -98,7 +98,10 @@ export function stepPlansOf(log: VersionLog, status: PeerStatus): MemberPlan[] {
   })
 }
 
-/** Says which steps run at which members, and which members will wait. @param log ends with the release */
+/**
+ * Returns hints that say which migration steps run at which members, and which members will have to wait.
+ * @param log all versions, with the new release as the last
+ */
 export function stepHints(log: VersionLog, status: PeerStatus): string[] {
   const lines = stepPlansOf(log, status).flatMap(({ peer, plan: { run, obstacle }, changed }) =>
     [
@@ -120,8 +123,8 @@ export function stepHints(log: VersionLog, status: PeerStatus): string[] {
 }
 
 /**
- * Says what else a halt of a version concerns. `promotions` have the same code. `others` have one of its new steps. Both list only the
- * versions that are not halted, and that a member has yet to commit.
+ * Finds other versions that an author may want to halt together with `version`. `promotions` have the same code, and `others` contain a
+ * migration step that `version` added. Both lists contain only versions that are not halted, and that some member has yet to commit.
  */
 export function pendingCopiesOf(
   version: number,
@@ -147,9 +150,9 @@ export function pendingCopiesOf(
   return { promotions: pending.filter(isCopy), others: others.filter(each => each.steps.length > 0) }
 }
 
-// The functions below say what a version means for the members whose Instar is too old for it (§16).
+// The functions below handle members whose release of Instar is too old to run a version (§16).
 
-/** A member, live or silent, as it has last announced itself. */
+/** A live or silent member, according to its last announcement. */
 type Member = Pick<PeerProgress, 'peer' | 'channel' | 'running' | 'instar' | 'selfUpdate'>
 
 /**
@@ -186,10 +189,9 @@ function neededUpdateAt(
 
 /**
  * Refuses to publish the last version of the log in two cases:
- *
- * - A visitor publishes it, and no member would keep its code.
- * - The publishing peer may still return to a release that cannot store it. Its own refusal would come after the signature, which uses up the number.
- *
+ * - A temporary peer (a visitor) publishes it, and no member's Instar is new enough to store its code.
+ * - The publishing peer may still roll back to a release of Instar that cannot store the version. That peer would reject the version only
+ *   after it is signed, which uses up the version number.
  * @throws InstarError OtherRelease
  */
 export function assertPublishable(
@@ -199,7 +201,8 @@ export function assertPublishable(
 ): void {
   const { descriptor } = entryOf(log, log.length)
   const members = allMembersOf(status)
-  // A visitor's own copy ends with the command, and a member that reads only the outline fetches no code.
+  // A visitor's copy of the code is deleted when the command ends. A member whose Instar is too old reads only the descriptor's outline,
+  // and fetches no code.
   if (isVisitor && members.length > 0 && !members.some(each => canRun(descriptor.runtime, each.instar)))
     throw new InstarError(
       'OtherRelease',

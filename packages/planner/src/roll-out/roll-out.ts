@@ -18,14 +18,14 @@ import {
 } from '@instar/core'
 import type { NeighbourStatus, PeerStatus } from '@instar/node/control'
 
-// These functions read from a peer's status how far the published versions have come, and what that means for the next version.
+// These functions derive from a peer's status how far the published versions have rolled out, and what that means for the next version.
 
 /** The progress of one peer, in the form in which peers announce it. */
 export type PeerProgress = Omit<NeighbourStatus, 'lastHeardMs' | 'connected' | 'admitted'> & {
   readonly lastHeardMs?: number
 }
 
-/** Whether the local peer has joined with a service. An author's peer can be a visitor, or a member without one. */
+/** Whether the local peer is a member that runs a service. An author's peer may instead be a temporary peer, or a member without a service. */
 export function runsService(status: PeerStatus): boolean {
   return status.joined && hasService(status)
 }
@@ -35,7 +35,10 @@ export function admittedPeersOf(status: PeerStatus): readonly PeerProgress[] {
   return allMembersOf(status).filter(hasService)
 }
 
-/** Returns the local peer and all admitted peers, with or without a service. Announcements of other peers do not count (R21). */
+/**
+ * Returns all members, with or without a service, including the local peer if it has joined. Announcements of peers that are not admitted
+ * are ignored (R21).
+ */
 export function allMembersOf(status: PeerStatus): readonly PeerProgress[] {
   const running = status.running.version
   const { crashLoop } = status.host
@@ -65,7 +68,7 @@ export function livePeersOf(status: PeerStatus): readonly PeerProgress[] {
   return admittedPeersOf(status).filter(each => each.reachable)
 }
 
-/** Returns the live peers that get a version: those of its channels that have an upgrade path to it. */
+/** Returns the live peers that will install a version: the peers in its channels that have an upgrade path to it. */
 export function peersGetting(log: VersionLog, status: PeerStatus, version: number): readonly PeerProgress[] {
   return livePeersOf(status).filter(each => getsVersion(log, each, version))
 }
@@ -87,7 +90,7 @@ export function whyInconclusiveAt(at: PeerProgress, version: number): string | u
   return doubt && wordsThere(doubt, at.peer)
 }
 
-/** Whether a peer with the rule `ask` waits for its operator's answer on this version, or on one that must come first. */
+/** Whether a peer with the policy `ask` waits for its operator to approve this version, or an earlier version that must be installed first. */
 export function awaitsConsent(log: VersionLog, { asks, versions }: PeerProgress, version: number): boolean {
   const isOnTheWay = (other: number): boolean =>
     other === version || (other < version && (updateAt(log, version) ?? updateAt(log, other)) === undefined)
@@ -125,20 +128,27 @@ export interface BadVersion {
   readonly version: number
   readonly channel: string
   readonly cause: string
-  /** Whether the authors have resumed the version since each of its failures and inconclusive results. A release then does not supersede it. */
+  /**
+   * Whether the authors have resumed the version after all its failures and inconclusive results. If so, a new release does not supersede
+   * it by default.
+   */
   readonly isResumed: boolean
 }
 
-/** Returns the bad versions on the upgrade path of a channel, lowest first. A version no longer counts once the local peer is past it. */
+/**
+ * Returns the halted, failed and inconclusive versions on the upgrade path of a channel, lowest first. A version no longer counts once the
+ * local peer has committed a later one.
+ */
 export function badVersionsOf(log: VersionLog, status: PeerStatus, channel = stableChannel): readonly BadVersion[] {
   const members = admittedPeersOf(status).filter(each => channelOf(each) === channel && !hasNoPath(log, each))
   const live = members.filter(each => each.reachable)
   const newest = newestOf(log, channel) ?? 1
-  // A later version can keep a committed one from starting. If no live peer still waits for that one, it blocks no release.
+  // A committed version can fail to start because of a later version. Such a failure blocks no release if all live peers have already
+  // committed the version.
   const isPassed = (version: number): boolean =>
     version < serviceVersionAt(log, newest) && live.every(each => each.floor >= version)
   // A failure still counts if its peer has gone silent, because the version may be the cause.
-  // A bad verdict after the commit makes no release supersede, because any caller can cause it.
+  // Calls that fail after the commit do not count, because any caller can provoke such failures.
   const peers = members.map(peer => ({
     ...peer,
     versions: peer.versions.filter(each => !each.failsCalls && !(each.phase === 'committed' && isPassed(each.version)))
@@ -165,7 +175,7 @@ export function newestStableOf(log: VersionLog, status: PeerStatus): number {
   return upgradePathOf(log, stableChannel).findLast(each => each < reverted) ?? 1
 }
 
-/** Whether a version has no upgrade for this peer. */
+/** Whether a version lacks an upgrade from the version and class that this peer runs. */
 export function isWithoutUpgrade(log: VersionLog, peer: PeerProgress, version: number): boolean {
   const lineage = findLineage(log, peer.class, peer.running)
   return lineage !== undefined && lacksUpgrade(log, lineage, peer.running, version)

@@ -1,6 +1,6 @@
-// The work of the *counter*, a process that sees the files of a copy read-only in a sandbox. No query of SQLite can be interrupted, so the
-// peer kills a counter that runs out of time. The counter therefore reports each result at once, and does the cheap work first: the
-// folders, then the databases from the smallest on, and last the cells of large tables.
+// The code of the *counter*, a sandboxed process that counts the data of a rehearsal's copy through read-only mounts. A SQLite query cannot
+// be interrupted, so the peer kills a counter that runs out of time. The counter therefore reports each result at once, and does the cheap
+// work first: the folders, then the databases by increasing size, and finally the cells of large tables.
 
 import { lstatSync, readdirSync } from 'node:fs'
 import type { DatabaseSync } from 'node:sqlite'
@@ -9,7 +9,7 @@ import type { CounterLine } from './counter-output.js'
 import { classifyDatabaseTree, countOrdinaryFiles, isRepository, isSqliteFile } from './database-files.js'
 import { countCells, countRows, withDatabase } from './sqlite-tables.js'
 
-/** The input of the counter. Each entry has its name in the inventory, and its path in the sandbox. */
+/** The input of the counter process. Each entry has a name for the inventory, and a path in the sandbox. */
 export interface CounterOrder {
   readonly folders: ReadonlyArray<{ readonly name: string; readonly path: string }>
   /** SQLite files outside these folders. */
@@ -21,7 +21,7 @@ export interface CounterOrder {
 
 interface Entry {
   readonly name: string
-  /** A file's name need not be valid UTF-8. */
+  /** The path as bytes, because a file name need not be valid UTF-8. */
   readonly path: Buffer
 }
 
@@ -29,7 +29,7 @@ type Report = (line: CounterLine) => void
 
 const largeTableRows = 100_000
 
-/** Counts files, rows and cells. It follows no link. */
+/** Counts files, and the rows and cells of SQLite databases. It does not follow symbolic links. */
 export function countFiles(order: CounterOrder, report: Report): void {
   const files = [...searchFolders(order, report), ...order.databases.map(toEntry)]
     .map(each => ({ ...each, bytes: lstatSync(each.path).size }))
@@ -52,7 +52,7 @@ export function countFiles(order: CounterOrder, report: Report): void {
     attempt(() => withDatabase(file.path, database => reportCells(database, file, table)))
 }
 
-/** Reports the number of files in each folder, and returns the SQLite files. Outer folders come first, because most databases lie there. */
+/** Reports the number of files in each folder, and returns the SQLite files. The search is breadth-first, because most databases are near the top. */
 function searchFolders({ folders, searchMs, foldersMax }: CounterOrder, report: Report): Entry[] {
   const endMs = performance.now() + searchMs
   const isLate = (): boolean => performance.now() > endMs
@@ -60,11 +60,12 @@ function searchFolders({ folders, searchMs, foldersMax }: CounterOrder, report: 
   const search = ({ name, path }: Entry): 'done' | 'late' => {
     const names = readdirSync(path, 'latin1')
     const tree = classifyDatabaseTree(names)
-    // The gap also covers the other count, in which an older release may lack the marks of that database.
+    // Report the folder as a gap, which excludes it from both counts. In the other count, an older release may not have the files that
+    // identify this database.
     if (tree === 'unsupported') report({ kind: tree, name })
     if (tree !== undefined) return 'done'
     if (isRepository(names)) {
-      // Git packs its objects and references, so a repository counts as one file of the folder above.
+      // Git packs its objects and references, so a repository counts as one file of its parent folder.
       report({ kind: 'files', name: name.replace(/\/[^/]+$/, ''), files: 1 })
       return 'done'
     }
@@ -75,7 +76,7 @@ function searchFolders({ folders, searchMs, foldersMax }: CounterOrder, report: 
       const stats = lstatSync(entry.path)
       const isDatabase = stats.isFile() && isSqliteFile(entry.path, stats.size)
       if (isTransient(entry.name)) {
-        // A file such as `index.db` can be the only database.
+        // Report a skipped database as a gap, because a file with a temporary-looking name, such as `index.db`, can be the only database.
         if (isDatabase) report({ kind: 'transient', name: entry.name })
       } else if (stats.isDirectory()) queue.push(entry)
       else if (isDatabase) databases.push(entry)
@@ -102,6 +103,6 @@ function attempt(work: () => void): void {
   try {
     work()
   } catch {
-    // The peer reports each missing result as a gap. The error itself could quote stored values (R23).
+    // Drop the error, because it could quote stored values (R23). The peer reports each missing result as a gap in the count.
   }
 }

@@ -1,5 +1,5 @@
-// Decides which files of a copy count. Data that the new release cannot see is as good as lost, although the peer keeps its files: the
-// service would look newly installed.
+// Decides which files of a rehearsal's copy are counted. Data that the new release cannot see counts as lost, even though the peer keeps
+// its files, because the service would look newly installed.
 
 import { existsSync } from 'node:fs'
 import { foldersOf, isTransient, processesOf, type DataCount, type Loss, type ProgramPlan } from '@instar/core'
@@ -12,13 +12,13 @@ import type { CountedPart } from './file-inventory.js'
 import type { Gap } from './inventory.js'
 import { findRootDatabases } from './root-databases.js'
 
-/** An upgrade on a copy. `volumes` are those of the live program. */
+/** The upgrade whose data a rehearsal counts on a copy. `volumes` are the volumes of the live program. */
 export interface CountedUpgrade extends Pick<Environment, 'stateDirectory' | 'overlays' | 'volumes' | 'folderOf'> {
   readonly old: ProgramPlan
   readonly next: ProgramPlan
 }
 
-/** Lists the parts to count before or after the migration, and the volumes that have no copy. */
+/** Lists the folders to count before or after the migration. Volumes that have no copy are returned as gaps. */
 export async function listCountedParts(upgrade: CountedUpgrade, moment: 'before' | 'after') {
   const { old, next, stateDirectory, volumes, overlays } = upgrade
   const [parts, gaps] = [new Array<CountedPart>(), new Array<Gap>()]
@@ -36,12 +36,15 @@ export async function listCountedParts(upgrade: CountedUpgrade, moment: 'before'
   return { parts, gaps }
 }
 
-/** Whether a part is large enough for a loss. That takes three files, or one page of SQLite. */
+/** Whether a folder holds enough data for the count to detect a loss. That takes at least three files, or one SQLite page. */
 export async function canLoseData({ folder, overlay, only }: CountedPart): Promise<boolean> {
   return overlay !== undefined || only !== undefined || ((await sizeWithin(folder, { left: 2 })) ?? Infinity) >= 512
 }
 
-/** Finds the databases in the old roots that a new image or a new mount hides. A step may move them, so call it after the migration. */
+/**
+ * Finds the databases in the old release's root file systems that a new image or a new mount hides. A migration step may move them, so call
+ * this after the migration.
+ */
 export async function findAbandonedDatabases(upgrade: CountedUpgrade): Promise<Pick<DataCount, 'losses' | 'gaps'>> {
   const [losses, gaps] = [new Array<Loss>(), new Array<string>()]
   for (const { name, root, databases } of await searchRoots(upgrade, upgrade.old)) {
@@ -53,7 +56,7 @@ export async function findAbandonedDatabases(upgrade: CountedUpgrade): Promise<P
   return { losses, gaps }
 }
 
-/** An image gets only the volumes that it mounts or names. */
+/** Lists the volumes that a program can see. An image sees only the volumes that it mounts, or names in a placeholder. */
 function listVisibleVolumes(program: ProgramPlan): string[] {
   const isMounted = (name: string): boolean =>
     processesOf(program).some(({ image }) => !image || Object.values(image.mounts ?? {}).some(it => it.volume === name))
@@ -62,7 +65,10 @@ function listVisibleVolumes(program: ProgramPlan): string[] {
   )
 }
 
-/** Lists the roots of a program, with the databases that it sees there. Those are undefined if the search has failed. */
+/**
+ * Lists the root file systems of a program, each with the databases that the program can see there. `databases` is undefined if the search
+ * has failed.
+ */
 async function searchRoots({ volumes, folderOf }: CountedUpgrade, program: ProgramPlan) {
   const roots = []
   const seen = new Set<string>()

@@ -1,4 +1,5 @@
-// The counter opens files that the service has written, so the peer does not trust its output. All sentences come from this file (R23).
+// The counter process opens files that the service has written, so the peer does not trust its output. All messages for the user are
+// defined in this file, and never taken from that output (R23).
 
 import { isTransient } from '@instar/core'
 import * as z from 'zod'
@@ -17,7 +18,7 @@ const lineSchema = z.discriminatedUnion('kind', [
   z.object({ kind: z.literal('cells'), name, table: name, columns })
 ])
 
-/** One result of the counter. `searched` follows the last folder, and announces the databases. */
+/** One result of the counter process. The `searched` line comes after the last folder, and lists the databases that were found. */
 export type CounterLine = z.infer<typeof lineSchema>
 
 const gapCauses = {
@@ -32,7 +33,7 @@ export function toPrintableName(text: string): string {
   return text.slice(0, 1000).replace(/[\p{Cc}\p{Cf}]/gu, '?')
 }
 
-/** Returns undefined for an invalid line, such as the last one of a killed counter. */
+/** Parses one line of the counter's output. Returns undefined for an invalid line, such as the truncated last line of a killed counter. */
 export function parseCounterLine(text: string): CounterLine | undefined {
   try {
     return lineSchema.parse(JSON.parse(text))
@@ -42,10 +43,9 @@ export function parseCounterLine(text: string): CounterLine | undefined {
 }
 
 /**
- * Joins the results of a counter. Each missing result becomes a gap.
- *
- * @param parts the names of all folders and files in its order
- * @param failure why the counter has ended early
+ * Combines the results of a counter process into an inventory. Each missing result becomes a gap.
+ * @param parts the names of all folders and files that the counter was asked to count
+ * @param failure why the counter has exited early
  */
 export function toInventory(lines: readonly CounterLine[], parts: readonly string[], failure?: string): Inventory {
   const [folders, gaps] = [new Map<string, number>(), new Array<Gap>()]
@@ -62,7 +62,7 @@ export function toInventory(lines: readonly CounterLine[], parts: readonly strin
     if (!rows.has(name)) gaps.push({ name, cause: failure ?? 'SQLite cannot read the file' })
   const withColumns = (database: string, table: Omit<TableInventory, 'columns'>): TableInventory => {
     const name = `${database}/${table.name}`
-    // This gap names the columns, so that the rows still count.
+    // Limit the gap to the table's columns, so that its rows are still compared.
     if (!cells.has(name) && !isTransient(table.name))
       gaps.push({ name: `${name}.*`, cause: failure ?? 'SQLite cannot read these columns' })
     return { ...table, columns: cells.get(name) ?? [] }

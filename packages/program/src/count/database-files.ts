@@ -1,10 +1,10 @@
-// Recognises the files of databases. Their number says nothing about the data, because a compaction merges them.
+// Recognises the files of databases. Counting these files would not measure the data, because a compaction merges them.
 
 import { closeSync, constants, openSync, readSync } from 'node:fs'
 
 const sqliteHeader = 'SQLite format 3\0'
 
-/** A folder with all entries of one list belongs to a database, together with its subfolders. */
+/** The marker files of each database system. A folder that has all markers of one system belongs to that database, together with its subfolders. */
 const treeMarkers = {
   PostgreSQL: ['PG_VERSION'],
   MariaDB: ['aria_log_control'],
@@ -18,16 +18,19 @@ const treeMarkers = {
   Bleve: ['index_meta.json']
 }
 
-/** These files mark LevelDB and RocksDB, Badger, and Lucene. Such a database has no subfolders, so those can hold other data. */
+/** These files mark LevelDB and RocksDB, Badger, and Lucene. Such a database has no subfolders, so any subfolders are counted as other data. */
 const flatMarker = /^(MANIFEST-\d+|KEYREGISTRY|segments_[\da-z]+)$/
 
 /** The logs and segments of SQLite, Redis, etcd, InfluxDB and others, and the files that exist only while a server runs. */
 const ownFile = /-(wal|shm|journal)$|\.(aof|aof\.manifest|rdb|wal|snap|snap\.db|sst|ldb|tsm|pid)$/
 
-/** The SQL servers count their own tables, and a search index can be rebuilt. */
+/** The systems whose folders leave no gap in the count. SQL servers are counted through their tables, and a search index can be rebuilt. */
 const coveredSystems = ['PostgreSQL', 'MariaDB', 'MySQL', 'Bleve']
 
-/** Says whether the database in a folder with these entries leaves a gap in the count. Undefined for an ordinary folder. */
+/**
+ * Classifies a folder by its entries: `covered` for a database that needs no file count, and `unsupported` for one that leaves a gap in the
+ * count. Undefined for an ordinary folder.
+ */
 export function classifyDatabaseTree(names: readonly string[]): 'covered' | 'unsupported' | undefined {
   const found = Object.entries(treeMarkers).find(([, markers]) => markers.every(each => names.includes(each)))
   return found && (coveredSystems.includes(found[0]) ? 'covered' : 'unsupported')

@@ -1,4 +1,4 @@
-// Starts the counter (count-files.ts) on the files of a copy.
+// Starts the counter process (count-files.ts) on the files of a rehearsal's copy.
 
 import { realpathSync } from 'node:fs'
 import { createInterface } from 'node:readline'
@@ -13,14 +13,14 @@ import type { CounterOrder } from './count-files.js'
 import { parseCounterLine, toInventory, type CounterLine } from './counter-output.js'
 import type { Inventory } from './inventory.js'
 
-/** The copy of the data folder, of a volume, or of an image's root. */
+/** One copied folder whose files a rehearsal counts: the data folder, a volume, or an image's root. */
 export interface CountedPart {
-  /** The beginning of its paths in the inventory. */
+  /** The prefix of this folder's paths in the inventory. */
   readonly name: string
   readonly folder: string
-  /** Set if `folder` has only the changes to a snapshot. */
+  /** The overlay's layers. Set if `folder` contains only the changes relative to a snapshot. */
   readonly overlay?: RootLayers | undefined
-  /** If set, only these SQLite files count. Each path begins with a slash. */
+  /** If set, only these SQLite files are counted. Each path begins with a slash. */
   readonly only?: readonly string[]
 }
 
@@ -31,7 +31,10 @@ const foldersMax = 100_000
 const outputBytesMax = 32 * 1024 * 1024
 const counterPath = '/instar/counter.mjs'
 
-/** Counts the SQLite files and folders of a copy on which no program runs. A failure becomes a gap. @throws only the reason of the signal */
+/**
+ * Counts the SQLite files and folders of a copy on which no program runs. A failure is reported as a gap in the count.
+ * @throws only if the job's signal aborts
+ */
 export async function takeFileInventory(
   job: CounterJob,
   parts: readonly CountedPart[],
@@ -43,10 +46,10 @@ export async function takeFileInventory(
   let failure: string | undefined
   try {
     namespaces = await mountOverlays(job, parts)
-    // Each sandbox in namespaces mounts this file.
+    // Create an empty `hosts` file, because every sandbox in these namespaces mounts it.
     namespaces?.write('hosts', '')
     const reach = toReach(parts, namespaces)
-    // The output of an `exec` reaches no log and no error, and a muted launcher leaves it alone.
+    // Run as an `exec`, whose output appears in no log or error message, and is not discarded by a muted launcher.
     const command = { argv: [process.execPath, counterPath], env: {}, source: 'exec' } as const
     const counter = await job.launcher.start({ ...command, reach, version: job.version })
     const reading = exchange(counter, toOrder(parts, limitMs), lines)
@@ -64,7 +67,7 @@ export async function takeFileInventory(
   return toInventory(lines, names, failure)
 }
 
-/** Returns undefined if the counter needs neither an overlay nor the users of containers. */
+/** Opens namespaces with the overlays mounted. Returns undefined if the counter needs neither an overlay nor the containers' user namespace. */
 async function mountOverlays({ launcher }: CounterJob, parts: readonly CountedPart[]): Promise<Namespaces | undefined> {
   const roots = new Map(parts.flatMap(({ name, overlay }) => (overlay ? [[name, overlay] as const] : [])))
   const users = fileHelper && (await useFileHelper())
@@ -98,7 +101,10 @@ function toPartPath(index: number): string {
   return `/instar/parts/${index}`
 }
 
-/** Sends the order, and adds the results to `lines` until the output ends. Never rejects, because the exit code reports a failure. */
+/**
+ * Sends the request to the counter, and adds its results to `lines` until the output ends. Never rejects, because the exit code reports any
+ * failure.
+ */
 function exchange(counter: RunningCommand, order: CounterOrder, lines: CounterLine[]): Promise<void> {
   const { stdin, stdout, stderr } = counter.streams
   invariant(stdin !== null && stdout !== null && stderr !== null, 'an exec has all three streams')

@@ -1,5 +1,5 @@
-// The rules of the count (docs/concepts/health.md#the-count). Good releases rename, split and drop tables and columns, and move files.
-// So data is lost only if it shrinks under its old name, or if the total shrinks too:
+// The rules by which a rehearsal's count detects lost data (docs/concepts/health.md#the-count). Good releases rename, split and drop tables
+// and columns, and move files. So data is lost only if it shrinks under its old name, or if the total shrinks too:
 //
 // 1. A table or column keeps its name, and loses a tenth of its rows or filled cells.
 // 2. Ten or more cells of a column varied, and are now all equal.
@@ -31,10 +31,10 @@ interface Pair {
 
 type Folders = ReadonlyArray<readonly [path: string, files: number]>
 
-/** The journal and the status have the result, so its size is limited. */
+/** Limits on the size of the result, which is stored in the journal and shown in the status. */
 const limits = { losses: 200, gaps: 10, characters: 200 }
 
-/** Many programs copy their database before a migration, and delete older copies. */
+/** Matches the paths of backups, whose removal is not a loss. Many programs copy their database before a migration, and delete older copies. */
 const backupPath = /backup|[._-](bak|old|orig)(?![a-z])/i
 
 /** Compares the data before a migration with the data after it. Undeclared losses come first, and the largest first within a kind. */
@@ -42,7 +42,7 @@ export function compareInventories(before: Inventory, after: Inventory, { declar
   const gaps = [...before.gaps, ...after.gaps]
   const isDeclared = (name: string): boolean => isDeclaredLoss(declared, toShown(name))
   const [tables, folders] = [listTables(before, gaps), listFolders(before, gaps)]
-  // Declared losses get a comparison of their own, so that they neither cause nor hide another loss.
+  // Compare the folders with declared losses separately, so that they neither cause nor hide another loss.
   const ofFolders = [false, true].flatMap(side => {
     const select = (all: Folders) => all.filter(([path]) => isDeclared(path) === side)
     return findLostFiles(select(folders), select(listFolders(after, gaps)))
@@ -89,7 +89,7 @@ function findLostRows(
   const shrunk = pairs.flatMap(pair =>
     compareTables(pair, added).filter(loss => !isExplained(loss, moved.get(pair.old)))
   )
-  // Rule 5 names the tables that are gone, because rule 1 names the others.
+  // Rule 5 reports only the dropped tables, because rule 1 already reports the tables that have shrunk.
   const total = (tables: readonly Table[]): number => sumRows(tables.filter(each => !isDeclared(each.name)))
   const kept = new Set(pairs.map(each => each.old.name))
   const backups = new Set(gone.filter(each => kept.has(each.name) && backupPath.test(each.database)))
@@ -100,7 +100,10 @@ function findLostRows(
   return [...shrunk, ...dropped.map(({ name, rows }): Loss => ({ kind: 'rows', name, before: rows, after: 0 }))]
 }
 
-/** Finds the predecessor of each table. `gone` has no successor, and `added` has a name that no table had before. */
+/**
+ * Pairs each table after the migration with its predecessor. `gone` lists the old tables without a successor, and `added` the new tables
+ * whose name did not exist before.
+ */
 function pairTables(before: readonly Table[], after: readonly Table[]) {
   const databases = new Set(before.map(each => each.database))
   const byName = Map.groupBy(before, each => each.name.toLowerCase())
@@ -111,7 +114,8 @@ function pairTables(before: readonly Table[], after: readonly Table[]) {
       const old = candidates.find(each => each.name === next.name) ?? candidates[0]
       return old === undefined ? [] : [{ old, next }]
     }
-    // Rule 3. Many databases can have one schema, such as one for each tenant. Their cells then cannot be matched.
+    // Rule 3. Many databases can share one schema, such as one database per tenant. If several old tables have this name, compare only the
+    // rows, and not the cells.
     const [old] = namesakes.toSorted((a, b) => a.rows - b.rows)
     return old === undefined ? [] : [{ old, next: namesakes.length === 1 ? next : { ...next, columns: [] } }]
   })
@@ -121,8 +125,9 @@ function pairTables(before: readonly Table[], after: readonly Table[]) {
 }
 
 /**
- * Returns the old tables whose missing rows are exactly those of one added table, or of all together, each with the share that has moved.
- * An added table explains one move. A child gets the share of its parent.
+ * Finds the old tables whose rows have moved to new tables, each with the fraction that has moved. The number of missing rows must equal
+ * the rows of one added table, or of all added tables together. Each added table explains only one move. A child table gets its parent's
+ * fraction.
  */
 function findMovedTables(pairs: readonly Pair[], gone: readonly Table[], added: readonly Table[]): Map<Table, number> {
   const unclaimed = added.map(each => each.rows)
@@ -136,19 +141,23 @@ function findMovedTables(pairs: readonly Pair[], gone: readonly Table[], added: 
   const shares = new Map(gone.filter(each => claim(each.rows)).map(each => [each, 1]))
   for (const { old, next } of pairs)
     if (old.rows > next.rows && claim(old.rows - next.rows)) shares.set(old, 1 - next.rows / old.rows)
-  // Rows that become tombstones lose their children. If the whole table has moved, a cascade has emptied the children by mistake.
+  // If some of a parent's rows have moved, for example to a table of tombstones, its child tables may shrink by the same fraction. If the
+  // whole parent has moved, a cascading delete has emptied the children by mistake.
   for (const [{ database, name }, share] of shares)
     for (const { old } of share < 1 ? pairs : [])
       if (old.database === database && old.parents.includes(name) && !shares.has(old)) shares.set(old, share)
   return shares
 }
 
-/** A small new table can match the missing rows by chance. So a move explains only a loss of up to ten times its share. */
+/**
+ * Whether moved rows explain a loss. A small new table can match the number of missing rows by chance, so a move explains at most ten times
+ * the fraction that has moved.
+ */
 function isExplained({ kind, before, after }: Loss, movedShare = 0): boolean {
   return (kind === 'variety' ? 1 : 1 - after / before) <= 10 * movedShare
 }
 
-/** Applies rules 1 and 2. */
+/** Finds lost rows and cells in one table, by rules 1 and 2 at the top of this file. */
 function compareTables({ old, next }: Pair, added: readonly Table[]): Loss[] {
   if (losesTenth(old.rows, next.rows)) return [{ kind: 'rows', name: old.name, before: old.rows, after: next.rows }]
   return old.columns.flatMap(({ name, filled, varies }): Loss[] => {
@@ -163,10 +172,16 @@ function compareTables({ old, next }: Pair, added: readonly Table[]): Loss[] {
   })
 }
 
-/** A loss in more subfolders than this gets the name of their parent. Their own names are often hashes, which differ between peers. */
+/**
+ * If more subfolders than this lose files, the loss is reported under their parent's name. Their own names are often hashes, which differ
+ * between peers.
+ */
 const subfoldersMax = 3
 
-/** Applies rule 4. A folder includes its subfolders, and a loss gets the narrowest names that explain it. */
+/**
+ * Finds folders that have lost files (rule 4). A folder's count includes its subfolders, and each loss is reported for the deepest folders
+ * that explain it.
+ */
 function findLostFiles(oldFolders: Folders, nextFolders: Folders): Loss[] {
   const [old, next] = [sumSubfolders(oldFolders), sumSubfolders(nextFolders)]
   const missing = (old.get('.') ?? 0) - (next.get('.') ?? 0)
@@ -196,7 +211,7 @@ function sumSubfolders(folders: Folders): Map<string, number> {
   return totals
 }
 
-/** Tables with one name in several databases make one loss. */
+/** Merges the losses of tables that have the same name in several databases. */
 function mergeByName(losses: readonly Loss[]): Loss[] {
   const merged = new Map<string, Loss>()
   for (const loss of losses) {

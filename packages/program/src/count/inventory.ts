@@ -1,6 +1,6 @@
-// An inventory has the numbers of rows, cells and files in a copy of a program's data at one moment. It has no stored value.
+// An inventory records the numbers of rows, cells and files in a copy of a program's data at one moment. It contains none of the stored values.
 
-/** The data of a copy. A path begins with `data` or the name of a volume, as in `data/uploads`. */
+/** The counts of rows and files in a copy of a program's data. Each path begins with `data` or the name of a volume, as in `data/uploads`. */
 export interface Inventory {
   readonly databases: readonly DatabaseInventory[]
   /** The number of files directly in each folder, by path. A database's own files and all transient paths are left out. */
@@ -15,7 +15,10 @@ export interface DatabaseInventory {
   readonly tables: readonly TableInventory[]
 }
 
-/** A table with rows of its own. Views, virtual tables with their shadow tables, and the tables of the database system are left out. */
+/**
+ * The counts of one table that stores rows itself. Views, virtual tables with their shadow tables, and the tables of the database system
+ * are left out.
+ */
 export interface TableInventory {
   /** Outside PostgreSQL's schema `public`, the name is `<schema>.<table>`. */
   readonly name: string
@@ -25,18 +28,21 @@ export interface TableInventory {
   readonly columns: readonly ColumnInventory[]
 }
 
-/** A cell is filled if it is neither NULL nor an empty text. */
+/** The counts of one column. A cell counts as filled if it is neither NULL nor an empty string. */
 export interface ColumnInventory {
   readonly name: string
   readonly filled: number
-  /** Whether two filled cells differ. */
+  /** Whether the filled cells contain at least two different values. */
   readonly varies: boolean
 }
 
 /** A part of the data that could not be counted. The comparison leaves it out on both sides. */
 export interface Gap {
-  /** A database, `<database>/<table>`, a service, or the path of a folder. It also covers all names below `<name>/`. The empty name covers all. */
+  /**
+   * What was not counted: a database, `<database>/<table>`, a service, or the path of a folder. The gap also covers all names below
+   * `<name>/`. An empty name covers all data.
+   */
   readonly name: string
-  /** A clause that follows "because". It quotes no output of a command (R23). */
+  /** The reason, as a clause that follows the word "because". It never quotes the output of a command (R23). */
   readonly cause: string
 }

@@ -8,15 +8,18 @@ import { resolveInRoot } from '@instar/sandbox'
 import { writtenFilesIn } from '../files/roots.js'
 import { isSqliteFile } from './database-files.js'
 
-/** A database file, by its path in the image. */
+/** A database file in a container's root file system, identified by its path there. */
 export interface RootDatabase {
   readonly path: string
-  /** Includes the write-ahead log of SQLite. */
+  /** The size, including the write-ahead log of SQLite. */
   readonly bytes: number
   readonly isSqlite: boolean
 }
 
-/** Below /etc, such names belong to lookup tables that a start script compiles, such as the mail aliases. */
+/**
+ * Matches the paths of database files. It excludes /etc, where such files are lookup tables that a start script compiles, such as the mail
+ * aliases.
+ */
 const databaseName = /^(?!\/etc\/).*(\.(db|db3|sqlite3?|duckdb|mdb|bolt)|\/(pg_control|ibdata1|WiredTiger\.wt))$/i
 
 /** Package managers, mail servers and other tools of the system rebuild these databases. */
@@ -27,7 +30,7 @@ const systemPaths = [
   /\/(aliases|cert[89]|key[34]|secmod|Thumbs)\.db$/
 ]
 
-/** Lists the databases in the copy of a root whose content differs from the image's. No program may run on that copy. */
+/** Lists the databases in a copy of a container's root file system that differ from the image's files. No program may be running on that copy. */
 export async function findRootDatabases(root: string, findImage: () => Promise<string>): Promise<RootDatabase[]> {
   if (fileHelper) return fileHelper.call('findRootDatabases', root, findImage)
   const [files, found] = [await writtenFilesIn(root), new Array<RootDatabase>()]
@@ -38,7 +41,7 @@ export async function findRootDatabases(root: string, findImage: () => Promise<s
     if (!isSqlite && !databaseName.test(path)) continue
     const logBytes = files.find(each => each.path === `${path}-wal`)?.bytes ?? 0
     image ??= await findImage()
-    // A root also gets a copy of each file whose owner or time has changed.
+    // Compare the contents, because the overlay also copies up a file if only its owner or time has changed.
     if (logBytes > 0 || !(await hasSameContent(root + path, bytes, image + resolveInRoot(image, path))))
       found.push({ path, bytes: bytes + logBytes, isSqlite })
   }

@@ -1,11 +1,11 @@
-// Builds the commands that log in to a database server beside it, and run the statements on their standard input. They take the logins
-// from the variables of the usual images: the official ones, and those of Bitnami, LinuxServer and Red Hat. A password stays in the
-// environment, because all users can read a command line.
+// Builds the client commands that run next to a database server, log in, and execute the statements from their standard input. They take
+// the credentials from the environment variables of the usual images: the official ones, and those of Bitnami, LinuxServer and Red Hat. A
+// password stays in the environment, because all users can read a command line.
 
 import { dirname } from 'node:path'
 import type { ServerProcess } from '@instar/sandbox'
 
-/** The exit codes of a command that has not logged in. The clients themselves use lower ones. */
+/** The exit codes of the login script when it could not log in. The database clients themselves use lower codes. */
 export const clientExits = { noClient: 70, noLogin: 71, starting: 72 } as const
 
 /** The options with which psql prints only the values, and stops at an error. */
@@ -20,18 +20,18 @@ export const psqlOptions = [
 
 type Server = Pick<ServerProcess, 'executable' | 'ports' | 'sockets'>
 
-/** Returns the command for a database of a PostgreSQL server. */
+/** Returns the command that logs in to one database of a PostgreSQL server. */
 export function buildPostgresqlClient({ executable = '', ports, sockets }: Server, database = 'postgres'): string[] {
   const addresses = [
     ...sockets.flatMap(path => /^(.+)\/\.s\.PGSQL\.(\d+)$/.exec(path)?.slice(1).join(':') ?? []),
     ...ports.map(port => `127.0.0.1:${port}`)
   ]
-  // psql would read a plain name with `=` as a list of parameters.
+  // Pass the name as a URL, because psql would interpret a plain name with `=` as connection parameters.
   const url = `postgresql:///${encodeURIComponent(database)}`
   return ['sh', '-c', postgresqlScript, 'sh', dirname(executable), url, ...addresses]
 }
 
-/** Returns the command for a database of a MariaDB or MySQL server. */
+/** Returns the command that logs in to one database of a MariaDB or MySQL server. */
 export function buildMariadbClient(
   { executable = '', ports, sockets }: Server,
   database = 'information_schema'
@@ -44,7 +44,7 @@ export function buildMariadbClient(
   return ['sh', '-c', mariadbScript, 'sh', dirname(executable), database, ...addresses]
 }
 
-/** `setting` prints the first of some variables that is set, directly or through a file. */
+/** The start of both login scripts. Its function `setting` prints the first of the given variables that is set, directly or through a file. */
 const preamble = `PATH=$1:$1/../bin:$PATH database=$2; shift 2
 setting() {
   for name; do
@@ -54,7 +54,7 @@ setting() {
   done
 }`
 
-/** The superuser comes first, because it can read all tables. */
+/** The login script for PostgreSQL. It tries the superuser first, who can read all tables. */
 const postgresqlScript = `${preamble}
 command -v psql > /dev/null || exit ${clientExits.noClient}
 admin=$(setting POSTGRESQL_POSTGRES_PASSWORD POSTGRES_POSTGRES_PASSWORD POSTGRESQL_ADMIN_PASSWORD)
@@ -77,7 +77,7 @@ for address; do
 done
 exit ${clientExits.noLogin}`
 
-/** Root comes first, because another user sees only its own databases. */
+/** The login script for MariaDB and MySQL. It tries root first, because other users see only their own databases. */
 const mariadbScript = `${preamble}
 client=$(command -v mariadb || command -v mysql) || exit ${clientExits.noClient}
 admin=$(setting MARIADB_ROOT_USER MYSQL_ROOT_USER)

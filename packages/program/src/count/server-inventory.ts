@@ -1,7 +1,9 @@
 // Counts the databases of the servers in a rehearsal: the temporary server of each declared database, and each PostgreSQL, MariaDB or MySQL
-// among the program's processes. A server is known by the name of its running process, because the names and variables of images prove nothing.
+// among the program's processes. A server is recognised by the name of its running process, because the names and variables of images are
+// unreliable.
 //
-// A client runs like a command of `instar exec`. Its output therefore reaches only this file, and no log, also on a muted copy (R23).
+// A client runs like a command of `instar exec`. So its output reaches only this file, and never a log, even on a copy whose other output
+// is muted (R23).
 
 import { addAbortSignal } from 'node:stream'
 import { setTimeout as delay } from 'node:timers/promises'
@@ -17,21 +19,24 @@ import { buildMariadbClient, buildPostgresqlClient, clientExits, psqlOptions } f
 import { buildCounts, parseCatalog, parseCounts, parseDatabaseNames, toTableName } from './server-tables.js'
 import { mariadb, postgresql, type Dialect } from './sql-dialects.js'
 
-/** The part of an inventory that the servers have. */
+/** The part of an inventory that comes from database servers. */
 export interface ServerInventory extends Pick<Inventory, 'databases' | 'gaps'> {
-  /** The processes that had crashed. Only the other count shows whether they were servers; see `listCrashGaps`. */
+  /**
+   * The names of the processes that had crashed. Only the other count, before or after the migration, shows whether they were database
+   * servers; see `listCrashGaps`.
+   */
   readonly crashed?: readonly string[]
 }
 
-/** The way to one server. */
+/** How to run queries on one database server, and within which limits. */
 export interface ServerAccess {
   readonly dialect: Dialect
   /** Starts a client that runs the statements on its standard input. */
   readonly start: (database?: string) => Promise<Pick<RunningCommand, 'streams' | 'exited' | 'kill'>>
-  /** Returns the room for the files that an overlay copies. Absent if the count copies none. */
+  /** Returns the free space for the files that an overlay copies up during the count. Absent if the count copies none. */
   readonly measureRoomBytes?: (() => Promise<number>) | undefined
   readonly signal: AbortSignal
-  /** The clients of a server share this limit of their output. */
+  /** The remaining budget for output, which all clients of one server share. */
   bytesLeft: number
 }
 
@@ -42,7 +47,7 @@ const serverNames = [...postgresqlNames, 'mariadbd', 'mysqld']
 /** This is enough for about 100,000 columns. */
 const outputBytesMax = 8 * 1024 * 1024
 const databasesMax = 100
-/** With more of them, the whole database becomes one gap. */
+/** If a database has more unreadable tables than this, the whole database is reported as one gap. */
 const unreadableTablesMax = 20
 const pollMs = 250
 
@@ -69,8 +74,8 @@ class NotCounted extends Error {
 }
 
 /**
- * Counts all databases that the release on a rehearsal's `runner` has in servers. Call it while that release runs. Never rejects: a failure
- * becomes a gap, and so does each database that is left when `signal` aborts.
+ * Counts all server databases of the release that runs in a rehearsal's `runner`. Call it while that release runs. Never rejects: each
+ * failure is reported as a gap, and so is each database that is still uncounted when `signal` aborts.
  */
 export async function takeServerInventory(
   { environment, started }: ProgramRunner,
@@ -90,14 +95,17 @@ export async function takeServerInventory(
   }
 }
 
-/** Returns a gap for each database of `other` whose server had crashed at this count. The crash of another process must hide no loss. */
+/**
+ * Returns a gap for each database in `other` whose server had crashed during this count. Other crashed processes get no gap, because that
+ * could hide a loss.
+ */
 export function listCrashGaps({ crashed = [] }: ServerInventory, other: ServerInventory): Gap[] {
   return other.databases
     .filter(({ name }) => crashed.some(process => name.startsWith(`${process}/`)))
     .map(({ name }) => ({ name, cause: causes.crashed }))
 }
 
-/** Counts one database of a server, and gives the result this name. An unreadable table gets a gap of its own. Never rejects. */
+/** Counts one database of a server, and reports it under `name`. Each unreadable table is reported as a separate gap. Never rejects. */
 export async function countDatabase(access: ServerAccess, name: string, database?: string): Promise<Counted[]> {
   const { dialect, measureRoomBytes, signal } = access
   const count = async (): Promise<Counted[]> => {
@@ -109,7 +117,7 @@ export async function countDatabase(access: ServerAccess, name: string, database
       .map(each => ({ name: `${name}/${toTableName(each)}`, cause: causes.unreadable }))
     if (gaps.length > unreadableTablesMax) throw new NotCounted('unreadable')
     if (tables.length === 0) return [{ name, tables: [] }, ...gaps]
-    // A full disk would end the whole rehearsal.
+    // Skip the count if its copies could fill the disk, because that would abort the whole rehearsal.
     if (measureRoomBytes !== undefined && dialect.copiedBytes !== undefined)
       if (Number(await query(access, dialect.copiedBytes, database)) > (await measureRoomBytes()))
         throw new NotCounted('noRoom')
@@ -117,7 +125,7 @@ export async function countDatabase(access: ServerAccess, name: string, database
     return [{ name, tables: assertParsed(parseCounts(output, tables)) }, ...gaps]
   }
   try {
-    // The program may have dropped a table between the two queries.
+    // Retry once, because the program may have dropped a table between the catalog query and the count.
     return await count().catch((thrown: unknown) => {
       if (!hasReason(thrown, 'failed')) throw thrown
       return count()
@@ -138,7 +146,7 @@ async function countProcess(processes: ProgramProcesses, run: ReadyProcess, sign
       if (other !== undefined) throw new NotCounted('several')
       if (server !== undefined) {
         const counted = await countServer(name, listAccesses(processes, run, server, signal))
-        // Images create their first databases through a temporary server.
+        // Accept the result only if the same server still runs, because images create their first databases through a temporary server.
         if (counted !== undefined && (await find()).some(each => each.pid === server.pid)) return counted
       }
       if (run.over.aborted) throw new NotCounted('crashed')
@@ -150,7 +158,7 @@ async function countProcess(processes: ProgramProcesses, run: ReadyProcess, sign
   }
 }
 
-/** Uses the first access that can log in. Returns undefined while the server starts or stops. */
+/** Counts all databases of a server, with the first of `accesses` that can log in. Returns undefined while the server starts or stops. */
 async function countServer(name: string, accesses: readonly ServerAccess[]): Promise<Counted[] | undefined> {
   for (const access of accesses)
     try {
@@ -166,7 +174,10 @@ async function countServer(name: string, accesses: readonly ServerAccess[]): Pro
   return [{ name, cause: causes.noLogin }]
 }
 
-/** The client runs as the container's user, or else as the server's. The packages of distributions admit only the latter without a password. */
+/**
+ * Lists the ways to run the client: as the container's user, and then as the server's user. A server from a distribution's package lets
+ * only its own user log in without a password.
+ */
 function listAccesses(
   processes: ProgramProcesses,
   { job }: ReadyProcess,
@@ -202,7 +213,7 @@ async function query(access: ServerAccess, statements: string, database?: string
   signal.throwIfAborted()
   const client = await access.start(database)
   const { stdin, stdout, stderr } = client.streams
-  // A broken pipe shows in the exit code.
+  // Ignore errors of the pipes, because the exit code reports any failure.
   for (const stream of [stdin, stderr]) stream?.on('error', () => undefined)
   stderr?.resume()
   stdin?.end(`${dialect.settings}\n${statements}\n`)

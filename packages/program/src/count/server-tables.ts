@@ -19,10 +19,13 @@ interface Column {
   readonly kind: (typeof columnKinds)[number]
 }
 
-/** A wider table takes several statements, because a server needs memory for each aggregate and subquery. */
+/**
+ * The most columns that one statement counts. A wider table takes several statements, because the server needs memory for each aggregate
+ * and subquery.
+ */
 const columnsPerStatement = 100
 
-/** Valid lines are much shorter. */
+/** The longest accepted line of a client's output. Valid lines are much shorter. */
 const lineLengthMax = 4096
 
 /** Parses the output of `Dialect.databases`. Returns undefined if it is malformed. */
@@ -89,7 +92,7 @@ function buildColumnCount(dialect: Dialect, table: string, { name, kind }: Colum
   return [filled, `case when ${varies} then 1 else 0 end`]
 }
 
-/** A table without columns still has rows, so it gets one empty group. */
+/** Splits the columns into one group per statement. A table without columns gets one empty group, because its rows must still be counted. */
 function splitColumns(columns: readonly Column[]): Column[][] {
   const length = Math.max(1, Math.ceil(columns.length / columnsPerStatement))
   return Array.from({ length }, (_, i) => columns.slice(i * columnsPerStatement, (i + 1) * columnsPerStatement))
@@ -119,7 +122,7 @@ function parseLines<T>(output: string, isItem: (value: unknown) => value is T): 
     }
     return lines
   } catch {
-    // The error would quote the output (R23).
+    // Drop the error, because it would quote the output (R23).
     return undefined
   }
 }

@@ -1,4 +1,4 @@
-// The SQL in which PostgreSQL and MariaDB differ for a count. Each statement prints one JSON value for each row.
+// The SQL for counting data, where it differs between PostgreSQL and MariaDB. Each statement prints one JSON value for each row.
 
 /**
  * How the cells of a column are compared. An `ordered` type has a cheap minimum and maximum, and a `text` can be empty. Any `other` type
@@ -8,13 +8,13 @@ export const columnKinds = ['ordered', 'boolean', 'text', 'other'] as const
 
 /** The statements and expressions of one database system. */
 export interface Dialect {
-  /** Begins each session, and prints nothing. */
+  /** The statements that begin each session. They print nothing. */
   readonly settings: string
   /** Prints `[name]` for each database. */
   readonly databases: string
-  /** Prints the tables, columns and foreign keys of the session's database; see `parseCatalog`. The default schema is empty. */
+  /** Prints the tables, columns and foreign keys of the session's database; see `parseCatalog`. The default schema is printed as an empty string. */
   readonly catalog: string
-  /** Prints how many bytes an overlay may copy for the count. Absent if the start of the server has already copied them. */
+  /** Prints how many bytes an overlay may have to copy up for the count. Absent if the server's start has already copied those files. */
   readonly copiedBytes?: string
   readonly quote: (name: string) => string
   readonly quoteTable: (schema: string, name: string) => string
@@ -27,12 +27,12 @@ const inDoubleQuotes = (name: string): string => `"${name.replaceAll('"', '""')}
 const inBackticks = (name: string): string => `\`${name.replaceAll('`', '``')}\``
 
 /**
- * A partition or a child table counts as a part of its parent, so a release may partition a table anew. That includes the chunks of
- * TimescaleDB.
+ * The SQL for PostgreSQL. A partition or a child table counts as a part of its parent, so a release may repartition a table. That includes
+ * the chunks of TimescaleDB.
  */
 export const postgresql: Dialect = {
-  // Without `row_security`, a policy causes an error instead of hiding rows. The connection check ends the statement of a killed client.
-  // An older server lacks some of these settings.
+  // With `row_security` off, a policy causes an error instead of hiding rows. The connection check cancels the statement of a killed
+  // client. The join skips the settings that an older server lacks.
   settings: String.raw`set names 'utf8'; set search_path = pg_catalog;
     select count(set_config(name, value, false)) from pg_settings join (values
       ('default_transaction_read_only', 'on'), ('row_security', 'off'), ('client_connection_check_interval', '200'),
@@ -54,7 +54,7 @@ export const postgresql: Dialect = {
       from tables join pg_attribute on attrelid = id join pg_type t on t.oid = atttypid where attnum > 0 and not attisdropped
     union all select json_build_array('parent', child.space, child.relname, parent.space, parent.relname)
       from pg_constraint join tables child on child.id = conrelid join tables parent on parent.id = confrelid;`,
-  // PostgreSQL opens a file for writing even if it only reads it.
+  // The overlay may copy the whole database, because PostgreSQL opens its files for writing even if it only reads them.
   copiedBytes: 'select pg_database_size(current_database());',
   quote: inDoubleQuotes,
   quoteTable: (schema, name) => `${inDoubleQuotes(schema || 'public')}.${inDoubleQuotes(name)}`,
@@ -70,9 +70,9 @@ export const postgresql: Dialect = {
   toJsonArray: numbers => `to_json(array[${numbers}])`
 }
 
-/** MySQL has the same dialect. Tables whose engine stores no rows in the server's files are left out. */
+/** The SQL for MariaDB and MySQL. Tables whose engine stores no rows in the server's files are left out. */
 export const mariadb: Dialect = {
-  // Only MariaDB runs the comment.
+  // Only MariaDB executes the `M!` comment in this statement. MySQL ignores it.
   settings: `set sql_mode = '', autocommit = 1, sql_big_selects = 1 /*M! , max_statement_time = 0 */;
     set session transaction read only;`,
   databases: `select json_array(schema_name) from information_schema.schemata
@@ -90,7 +90,8 @@ export const mariadb: Dialect = {
       where constraint_schema = database() and unique_constraint_schema = database();`,
   quote: inBackticks,
   quoteTable: (_, name) => inBackticks(name),
-  // A scan reads large values in any case, and a second scan costs more than their checksums. An empty text has the checksum 0.
+  // Compare checksums in a single scan. A scan reads the large values anyway, so a second scan would cost more than the checksums. An empty
+  // string has the checksum 0.
   countCells: (cell, isText) =>
     isText
       ? [`count(length(${cell}) > 0 or null)`, `variance(nullif(crc32(${cell}), 0)) > 0`]

@@ -8,10 +8,13 @@ import { DatabaseSync } from 'node:sqlite'
 import { loadHeader } from './database-files.js'
 import type { ColumnInventory, TableInventory } from './inventory.js'
 
-/** The rollback of an interrupted transaction needs a copy of the file, which lies in memory. */
+/**
+ * The size limit for a database with an interrupted transaction. Rolling that transaction back needs a copy of the file, which is stored in
+ * memory.
+ */
 const copiedBytesMax = 128 * 1024 * 1024
 
-/** Gives `work` the committed content of a database that no process has open. Changes none of its files. */
+/** Opens a SQLite database that no process has open, and calls `work` with its committed content. Changes none of its files. */
 export function withDatabase<T>(path: Buffer, work: (database: DatabaseSync) => T): T {
   const [journal, log] = [withSuffix(path, '-journal'), withSuffix(path, '-wal')]
   if (sizeOfFile(journal) === 0 || loadHeader(journal).startsWith('\0')) {
@@ -29,20 +32,20 @@ export function withDatabase<T>(path: Buffer, work: (database: DatabaseSync) => 
   }
 }
 
-/** Lists the tables that have rows of their own. */
+/** Counts the rows of each table that stores rows itself. */
 export function countRows(database: DatabaseSync): Array<Omit<TableInventory, 'columns'>> {
   const list = (sql: string, ...values: string[]): string[] =>
     database
       .prepare(sql)
       .all(...values)
       .map(row => String(row['name']))
-  // SQLite recognises only the shadow tables of its own modules.
+  // Find the virtual tables of unknown modules, to skip their shadow tables. SQLite recognises only the shadow tables of its own modules.
   const unknown = list(`SELECT name FROM sqlite_schema WHERE type = 'table' AND rootpage = 0
     AND sql NOT LIKE '%USING fts%' AND sql NOT LIKE '%USING rtree%'`)
   const names = list("SELECT name FROM pragma_table_list WHERE type = 'table' ORDER BY name").filter(
     name => !['sqlite', ...unknown].some(owner => name.startsWith(`${owner}_`))
   )
-  // A foreign key may spell its table in another case.
+  // A foreign key may spell its table in another letter case.
   const parents = `SELECT DISTINCT name FROM pragma_foreign_key_list(?) JOIN sqlite_schema ON name = "table" COLLATE NOCASE`
   return names.map(name => ({ name, rows: countRowsIn(database, name), parents: list(parents, name) }))
 }
@@ -68,7 +71,7 @@ function countRowsIn(database: DatabaseSync, table: string): number {
     return Number(database.prepare(`SELECT count(*) AS n FROM ${quote(table)} NOT INDEXED`).get()?.['n'])
   } catch (thrown) {
     if (!/collation|no query solution/.test(String(thrown))) throw thrown
-    // No query can read a table WITHOUT ROWID whose key has an unknown collation. Each cell of its pages is one row.
+    // No query can read a WITHOUT ROWID table whose key has an unknown collation. So count the cells of its B-tree pages, each of which is one row.
     return Number(database.prepare('SELECT sum(ncell) AS n FROM dbstat WHERE name = ?').get(table)?.['n'])
   }
 }

@@ -1,9 +1,9 @@
-// A program's own databases follow its files. Before a command runs on another state than the last one, the peer saves the rows under the
-// name of the last state. If the new state has saved rows, the peer sets the present ones aside, restores, and runs `afterRestore`. This one
-// rule serves upgrades, rollbacks, old states and backups. Commands see only `work/` or `measuring/`:
+// Keeps a program's own databases at the same state as its files. Before a command runs on a different state than the last one, the peer
+// saves the rows under the name of the last state. If the new state has saved rows, the peer sets the present ones aside, restores, and
+// runs `afterRestore`. This one rule serves upgrades, rollbacks, old states and backups. Commands see only `work/` or `measuring/`:
 //
 //     contents.json            which state the databases hold; see `Contents`
-//     saved/<state>/<name>     the rows of a state that is out of use. Even an empty folder says that `afterRestore` is due
+//     saved/<state>/<name>     the rows of a state that is out of use. Even an empty folder means that `afterRestore` must run
 //     aside/version-<n>.…      rows that a restore has dropped. Only the operator deletes them
 //     work/, measuring/        the file of the running command
 //
@@ -34,13 +34,16 @@ import { mentionsFullDisk, syncChanges, untilExit } from '../launch/job.js'
 import { launch } from '../launch/launch.js'
 import { assertSucceeded, createPostgresql, type DatabaseTools } from './postgresql.js'
 
-/** Says whose rows the databases hold. */
+/** Records which state's rows the databases currently hold. */
 interface Contents {
   readonly space: string
   /** The last version that has used the databases. */
   readonly version: number
   readonly program: ProgramPlan
-  /** With `saved`, no command has run since the rows were saved or restored. With `restoring`, only the saved rows count. */
+  /**
+   * With `saved`, no command has run since the rows were saved or restored. With `restoring`, the databases may be incomplete, and only the
+   * saved rows are valid.
+   */
   readonly phase: 'used' | 'saved' | 'restoring'
   /** While restoring: the addresses of the databases whose rows are safe elsewhere. A backup lists none. */
   readonly replaceable?: readonly string[]
@@ -55,7 +58,7 @@ export interface OwnDatabase {
   readonly tools: DatabaseTools
 }
 
-/** Saves and restores the own databases of one program. Methods throw InstarError DatabaseFailed. */
+/** Saves and restores the databases that only this peer's program uses. Methods throw InstarError DatabaseFailed. */
 export class Databases {
   readonly #folder: string
   readonly #job: ProgramJob
@@ -65,7 +68,7 @@ export class Databases {
     this.#job = job
   }
 
-  /** Brings the databases to a state whose files are in the data folder. Call it before a command runs on that state. */
+  /** Makes the databases match a state whose files are in the data folder. Call it before a command runs on that state. */
   enter(space: string): Promise<void> {
     return this.#onDisk(this.#enter(space))
   }
@@ -82,7 +85,7 @@ export class Databases {
       if (isReturn) await runAfterRestore(this.#job)
     }
     const used: Contents = { space, version, program, phase: 'used' }
-    // An ordinary start writes nothing, so it works on a full disk.
+    // Write only if the record has changed, so that an ordinary start also works on a full disk.
     if (!isDeepStrictEqual(last, JSON.parse(JSON.stringify(used)))) await this.#write(used)
     await removeDirectory(saved)
   }
@@ -102,7 +105,10 @@ export class Databases {
     for (const { name } of this.#own(last)) await this.#setAside(join(this.#savedOf(space), name), last.version)
   }
 
-  /** Gives the older states the first dump of each new database. Otherwise their restore would keep its newer rows (R26). */
+  /**
+   * Hard-links the first dump of each newly declared database into the older states. Otherwise a restore of those states would keep that
+   * database's newer rows (R26).
+   */
   async #shareWithOlderStates(space: string, program: ProgramPlan | undefined): Promise<void> {
     const added = (await namesIn(this.#savedOf(space))).filter(name => program?.volumes?.[name] === undefined)
     for (const name of added)
@@ -115,13 +121,16 @@ export class Databases {
       }
   }
 
-  /** Checks that a restore is permitted. It only reads. */
+  /** Checks that each database user has the permissions for a restore. It changes nothing. */
   async assertPermitted(): Promise<void> {
     for (const { name, tools } of this.#own(await this.#read()))
       await this.#try(cannotRestore(name), () => tools.assertPermitted?.(), withoutRestores)
   }
 
-  /** Returns how many milliseconds saving takes, and lends each dump to `use`. It only reads, and runs no command of the new version. */
+  /**
+   * Dumps each database, passes the temporary dump to `use`, and returns how many milliseconds the dumps took. It changes nothing, and runs
+   * no command of the new version.
+   */
   async measure(use: (database: OwnDatabase, dump: string) => Promise<void>): Promise<number> {
     let savingMs = 0
     const builtIn = databasesOf(this.#job.program).filter(([, { kind }]) => kind === 'postgresql')
@@ -153,7 +162,7 @@ export class Databases {
     return this.#own(last).map(each => each.name)
   }
 
-  /** Deletes the saved rows of the states whose files and list of parts are gone. */
+  /** Deletes the saved rows of each state that no longer has files or a list of parts. */
   async dropUnused(): Promise<void> {
     const { stateDirectory } = this.#job
     for (const space of await namesIn(join(this.#folder, 'saved')))
@@ -171,7 +180,7 @@ export class Databases {
   async #restore(last: Contents, space: string): Promise<void> {
     const { version, program } = this.#job
     const [saved, left] = [this.#savedOf(space), this.#savedOf(last.space)]
-    // An interrupted restore may have emptied a database that the wanted state has no rows for.
+    // After an interrupted restore, also use the last state's dumps. That restore may have emptied a database for which the wanted state has no dump.
     const sources = last.phase === 'restoring' ? [saved, left] : [saved]
     const due = this.#own(last).flatMap(database => {
       const source = sources.map(each => join(each, database.name)).find(each => existsSync(each))
@@ -183,7 +192,7 @@ export class Databases {
     const found = await this.#disconnect(due)
     if (last.phase !== 'restoring') {
       await this.#save(this.#own(last), left)
-      // The author's command can fail after it has dropped the rows.
+      // Set the dump aside first, because the author's restore command can fail after it has dropped the rows.
       for (const { name, tools } of due)
         if (tools.fingerprint === undefined) await this.#setAside(join(left, name), last.version)
     }
@@ -196,13 +205,13 @@ export class Databases {
     }
     for (const name of last.space === space ? [] : await namesIn(left))
       if (existsSync(join(saved, name))) await this.#setAside(join(left, name), last.version)
-    // The operator has bound these databases as shared meanwhile, and may want to restore them by hand.
+    // Set aside the dumps that were not restored. The operator has since bound those databases as shared, and may want to restore them by hand.
     for (const name of await namesIn(saved))
       if (!due.some(each => each.name === name)) await this.#setAside(join(saved, name), version)
     await this.#write({ space, version, program, phase: 'saved' })
   }
 
-  /** Ends old sessions, and returns the fingerprints by address. */
+  /** Terminates leftover sessions, and returns the fingerprint of each database by its address. */
   async #disconnect(databases: readonly OwnDatabase[]): Promise<Record<string, string | undefined>> {
     const found: Record<string, string | undefined> = {}
     for (const { name, address, tools } of databases)
@@ -219,13 +228,16 @@ export class Databases {
     const advice = `; remove the cause or, if the program stays down, restore ${source} into a new database by hand, and bind that as shared`
     const detail = { restoreFailed: tools.fingerprint !== undefined }
     return this.#withFile(name, async file => {
-      // The author's command may change its file.
+      // Pass a copy of the dump, because the author's command may change its file.
       await copyFile(source, file, constants.COPYFILE_FICLONE)
       await this.#try(`The database ${name} could not be restored`, () => tools.restore(file), advice, detail)
     })
   }
 
-  /** A restored backup may still name the database of the original peer. Only built-in tools can tell whether it is empty. */
+  /**
+   * Protects rows of unknown origin from a restore, because a restored backup may still name the original peer's database. Built-in tools
+   * check that the database is empty. Other tools cannot, so their rows are dumped and set aside.
+   */
   async #protectUnknown({ name, tools }: OwnDatabase): Promise<void> {
     const what = `The saved rows need an empty database, so set database.${name} to one with \`instar service config\``
     if (tools.assertEmpty !== undefined) return this.#try(what, () => tools.assertEmpty?.())
@@ -274,7 +286,7 @@ export class Databases {
     await use(join(work, name)).finally(() => removeDirectory(work))
   }
 
-  /** Includes the databases of the last version, so that the first release that declares a database can roll back. */
+  /** Lists the own databases of both the job's version and the last version, so that the first release that declares a database can roll back. */
   #own(last: Contents | undefined, job = this.#job): OwnDatabase[] {
     const { version, program } = last ?? job
     const all = [{ ...job, version, program, config: configOf(program, job.values) }, job].flatMap(ownDatabasesOf)
@@ -290,7 +302,7 @@ export class Databases {
     }
   }
 
-  /** A full or failing disk must not count against a version. */
+  /** Converts file-system errors with `stateError`, because a full or failing disk must not count against a version. */
   #onDisk(work: Promise<void>): Promise<void> {
     return work.catch((thrown: unknown) => Promise.reject(stateError(thrown, this.#folder)))
   }
@@ -320,7 +332,7 @@ export async function runAfterRestore(job: ProgramJob): Promise<void> {
   if (job.program.afterRestore === undefined) return
   const begunMs = Date.now()
   const exit = await untilExit(await launch(job, job.program.afterRestore, { source: 'migration' }), job.signal)
-  // The peer records next that the command has run, so a power cut must not undo its work.
+  // Sync the command's changes to disk. The peer next records that the command has run, so a power cut must not undo its work.
   if (exit.code === 0) return job.isDurable ? syncChanges(job, begunMs) : undefined
   const how = describeProcessExit(exit)
   const message = `The command that version ${job.version} runs after a restore failed: ${how}.`
@@ -348,7 +360,7 @@ function ownDatabasesOf(job: ProgramJob): OwnDatabase[] {
   })
 }
 
-/** A link could lead the peer to its own keys. */
+/** Throws unless the dump is a regular file. A symbolic link could make the peer read its own keys. */
 async function assertFile(file: string): Promise<void> {
   if ((await lstat(file).catch(unlessMissing))?.isFile() !== true) throw new Error('its command wrote no {file}')
 }

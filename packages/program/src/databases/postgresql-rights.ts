@@ -1,10 +1,11 @@
-// Rights and settings are part of a state (R26). A dump describes them as differences from a new database. So a restore first resets the
-// rights of all objects that it cannot drop.
+// Privileges and settings are part of a state (R26). A dump describes them as differences from a new database. So a restore first resets
+// the privileges of all objects that it cannot drop.
 //
-// A dump also has the *properties* of the database itself: its owner, rights, settings and connection limit. pg_restore applies them only to
-// a database that it creates, and under the old name. So this file rewrites their statements, and keeps those that change something.
+// A dump also has the *properties* of the database itself: its owner, privileges, settings and connection limit. pg_restore applies them
+// only to a database that it creates, and under the old name. So this file rewrites their statements, and keeps those that change
+// something.
 
-/** One statement about the database, cut at the database's name. */
+/** One statement about the database itself, split into the text before and after the database's name. */
 interface Property {
   readonly head: string
   readonly tail: string
@@ -19,9 +20,8 @@ const propertyPattern = new RegExp(
 const settingPattern = new RegExp(`^SET ${identifier}`)
 
 /**
- * Returns a script that gives a database its saved properties. It skips, with a warning, each statement that the server does not allow.
- * A release has the same user, so it cannot have made such a change. An administrator's change must not block a rollback.
- *
+ * Returns a script that restores the saved properties of a database. The script skips, with a warning, each statement that the server does
+ * not allow. A release connects as the same user, so only an administrator can have made such a change, and that must not block a rollback.
  * @param saved a script of `pg_restore --create`, without objects
  * @param present such a script for the database as it is now
  */
@@ -55,7 +55,7 @@ function findProperties(script: string) {
   }
 }
 
-/** The owner needs no reset, because each dump names one. */
+/** Returns the statements that reset a property to its default. The owner needs no reset, because each dump names one. */
 function toReset({ head, tail }: Property): Property[] {
   if (tail.startsWith('CONNECTION LIMIT')) return [{ head, tail: 'CONNECTION LIMIT = -1' }]
   if (tail.startsWith('IS_TEMPLATE')) return [{ head, tail: 'IS_TEMPLATE = false' }]
@@ -63,7 +63,10 @@ function toReset({ head, tail }: Property): Property[] {
   return setting === undefined ? [] : [{ head, tail: `RE${setting}` }]
 }
 
-/** The server of a restored backup may also lack a role or a setting. */
+/**
+ * Wraps a statement so that a missing privilege only causes a warning. So does a missing role or setting, which can happen when a backup is
+ * restored on another server.
+ */
 function unlessRefused(statement: string): string {
   const block = `begin ${statement};
     exception when insufficient_privilege or undefined_object or invalid_name or invalid_parameter_value then
@@ -71,7 +74,10 @@ function unlessRefused(statement: string): string {
   return `do E'${block.replace(/['\\]/g, '$&$&')}'`
 }
 
-/** @param objects selects the words before GRANT, the words after the privilege, the owner, and the present and initial ACL */
+/**
+ * Returns a statement that resets the privileges of some objects to their initial ACL.
+ * @param objects a query that selects the SQL before GRANT, the SQL after the privilege, the owner, and the present and initial ACL
+ */
 function resetRights(objects: string): string {
   const difference = (verb: string, toGrantee: string, acl: string, other: string): string => `
     for command in select format('%s ${verb} %s %s ${toGrantee}', prefix, privilege_type, target,
@@ -89,13 +95,16 @@ function resetRights(objects: string): string {
 const databaseRights = `select '', format('on database %I', datname), datdba, datacl, acldefault('d', datdba)
   from pg_database where datname = current_database()`
 
-/** These would apply to each restored object. Those of a single schema end with that schema. */
+/**
+ * Selects the database-wide default privileges, which would apply to each restored object. The defaults of a single schema are dropped with
+ * that schema.
+ */
 const defaultRights = `select 'alter default privileges for role ' || defaclrole::regrole, 'on ' || kind, defaclrole, defaclacl,
     acldefault(translate(letter, 'S', 's')::"char", defaclrole)
   from pg_default_acl join (values ('r', 'tables'), ('S', 'sequences'), ('f', 'functions'), ('T', 'types'), ('n', 'schemas'),
     ('L', 'large objects')) as kinds (letter, kind) on letter = defaclobjtype::text where defaclnamespace = 0`
 
-/** A release with a superuser can change these. The schema pg_catalog has the id 11. */
+/** Selects the privileges on PostgreSQL's own objects, which a release with a superuser can change. The schema pg_catalog has the id 11. */
 const builtInRights = `select '', target, owner, acl, coalesce(initprivs, acldefault(kind::"char", owner)) from (
     select tableoid, oid, 0, 'on ' || oid::regclass, 'r', relowner, relacl from pg_class where relnamespace = 11
     union all select pg_class.tableoid, oid, attnum, format('(%I) on %s', attname, oid::regclass), 'c', relowner, attacl
@@ -110,5 +119,5 @@ const builtInRights = `select '', target, owner, acl, coalesce(initprivs, acldef
 /** Resets the default privileges. Run it before a restore creates any object. */
 export const resetDefaultRights = resetRights(defaultRights)
 
-/** Resets the rights on PostgreSQL's own objects. Run it after all other objects are dropped. */
+/** Resets the privileges on PostgreSQL's own objects. Run it after all other objects are dropped. */
 export const resetBuiltInRights = resetRights(builtInRights)

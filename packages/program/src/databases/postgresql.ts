@@ -1,9 +1,9 @@
 // Saves and restores a PostgreSQL database with the machine's pg_dump, pg_restore and psql. A restore first empties the database, because
-// `pg_restore --clean` leaves newer tables behind, and doubles the rows of a table that it cannot drop. The database itself is never dropped,
-// so its user needs no right to create databases. postgresql-rights.ts restores its rights and settings.
+// `pg_restore --clean` leaves newer tables behind, and doubles the rows of a table that it cannot drop. The database itself is never
+// dropped, so its user needs no right to create databases. postgresql-rights.ts restores its privileges and settings.
 //
-// PostgreSQL writes some dumps that it cannot restore (findings/postgresql-dumps-a-check-that-it-cannot-restore.sh). So emptying and restoring
-// are one transaction. pg_restore cannot join a transaction, so it passes its statements to psql.
+// PostgreSQL writes some dumps that it cannot restore (findings/postgresql-dumps-a-check-that-it-cannot-restore.sh). So emptying and
+// restoring are one transaction. pg_restore cannot join a transaction, so it passes its statements to psql.
 
 import { readFile, writeFile } from 'node:fs/promises'
 import { explainingLine } from '@instar/core'
@@ -11,25 +11,28 @@ import { noLinks } from '@instar/disk'
 import { describeProcessExit, type ProcessExit } from '@instar/sandbox'
 import { buildPropertiesScript, resetBuiltInRights, resetDefaultRights } from './postgresql-rights.js'
 
-/** What the peer does with one database. Each method throws if its command fails. */
+/** The operations that the peer can run on one database. Each method throws if its command fails. */
 export interface DatabaseTools {
   save(file: string): Promise<void>
-  /** Replaces the whole content. It is safe to repeat. */
+  /** Replaces the whole content of the database with a dump. It is idempotent. */
   restore(file: string): Promise<void>
   /** Checks the permissions for a restore, without disturbing a running program. */
   assertPermitted?(): Promise<void>
-  /** Tries a restore, and undoes it. This locks all tables. */
+  /** Tries a restore in a transaction, and rolls it back. This locks all tables. */
   assertRestorable?(file: string): Promise<void>
   assertEmpty?(): Promise<void>
   /** Ends the sessions of killed processes, whose statements would otherwise keep running. */
   disconnect?(): Promise<void>
-  /** Returns a text that changes with each restore. It exists only if a failed restore changes nothing. @param file a temporary file */
+  /**
+   * Returns a string that changes with each restore. Only tools whose failed restores change nothing have this method.
+   * @param file a temporary file
+   */
   fingerprint?(file: string): Promise<string>
   /** Runs statements, and returns the value that the last one selects. @param file a temporary file */
   query?(sql: string, file: string): Promise<string>
 }
 
-/** Returns the tools for the database at `address`. @param run gives a command the password, and the folder of `file` */
+/** Returns the tools for the database at `address`. @param run runs a command with the password, and with access to the folder of `file` */
 export function createPostgresql(
   address: string,
   run: (words: readonly string[], file?: string) => Promise<void>
@@ -57,7 +60,8 @@ export function createPostgresql(
     try {
       await replace(file, '--single-transaction', lockRestores, assertCommitted, properties)
     } catch (thrown) {
-      // A release that has failed at its start has often changed no row.
+      // The failure does not matter if the database already equals the dump. That is common, because a release that fails at its start
+      // often changes no row.
       await run(['sh', '-ec', compareDump, 'sh', file, ...connection], file).catch(() => {
         throw thrown
       })
@@ -76,7 +80,7 @@ export function createPostgresql(
   }
 }
 
-/** Throws the error of a command that has failed on a database. */
+/** Throws if a database command has failed, with the most useful line of its error output. */
 export function assertSucceeded(exit: ProcessExit): void {
   if (exit.code === 0) return
   // If pg_restore fails, the error of psql is only a consequence.
@@ -114,18 +118,18 @@ digest() { { pg_restore --file=- "$1" || echo "$1"; } | { sed -E '/^\\(un)?restr
 saved=$(digest "$dump")
 [ "$saved" = "$(digest "$dump.now")" ]`
 
-/** This statement fails in a transaction. So it finds a script that has broken off before its COMMIT. */
+/** This statement fails inside a transaction, so it detects a restore script that was cut off before its COMMIT. */
 const assertCommitted = 'discard all'
 
-/** The server may still be committing the restore of a killed peer. The number is "instar" in ASCII. */
+/** Takes an advisory lock, because the server may still be committing the restore of a killed peer. The lock's number is "instar" in ASCII. */
 const lockRestores = `do $$ begin perform pg_advisory_xact_lock(x'696e73746172'::bigint); end $$`
 
-/** Each restore creates the schema `public` anew. */
+/** Selects the ids of the database and of the schema `public`. The latter changes with each restore, which recreates that schema. */
 const objectIds = `select concat(oid, '.', to_regnamespace('public')::oid) from pg_database where datname = current_database()`
 
 /**
- * Calls TimescaleDB's function before a restore, and makes the commit call the one after it. The first also stops the background jobs,
- * and a failed transaction would leave them stopped. Their restart waits for the end of the transaction.
+ * Calls `timescaledb_pre_restore`, and makes the commit call `timescaledb_post_restore`. The first function also stops the background jobs,
+ * and a failed transaction would leave them stopped. So the script requests their restart, which waits for the end of the transaction.
  */
 const prepareTimescale = `do $$ declare home regnamespace; begin
   select extnamespace into home from pg_extension where extname = 'timescaledb';
@@ -139,7 +143,7 @@ const prepareTimescale = `do $$ declare home regnamespace; begin
   insert into restoring default values;
 end $$`
 
-/** A release may have given the database other values. */
+/** Sets the session's settings explicitly, because a release may have changed the database's defaults. */
 const settings = `set search_path = ''; set client_min_messages = error; set lock_timeout = '10s'; set statement_timeout = 0;
   set default_transaction_read_only = off; set idle_in_transaction_session_timeout = 0`
 
@@ -158,8 +162,9 @@ const obstacles = `
     from pg_available_extension_versions where installed and superuser and not trusted and current_setting('is_superuser') = 'off'`
 
 /**
- * A dump expects the schema `public` as a new database has it. Before PostgreSQL 15, a dump lacks its owner and may lack the rights of
- * all users on it, so those stay. A schema that is part of an extension goes only with that extension.
+ * Empties the database, and recreates the schema `public` as in a new database, which a dump expects. Before PostgreSQL 15, a dump lacks
+ * that schema's owner and may lack its grants to all users, so those are preserved. A schema that belongs to an extension can only be
+ * dropped with that extension.
  */
 const dropAll = `do $$ declare command text; rights text; begin
   if current_setting('server_version_num')::int >= 150000 then
@@ -179,7 +184,7 @@ const dropAll = `do $$ declare command text; rights text; begin
   comment on schema public is 'standard public schema';
 end $$`
 
-/** Violates a constraint that is checked at the commit. So not even a COMMIT in the script could make the attempt last. */
+/** Violates a deferred constraint, which is checked at the commit. So not even a COMMIT in the script can make a test restore permanent. */
 const forbidCommit = `create temporary table attempt (n int unique deferrable initially deferred);
   insert into attempt values (1), (1)`
 

@@ -1,5 +1,5 @@
-// The data of an existing service becomes the occupant of the data folder, under the name `adopted.<version>`. The first record names it as the
-// program's state.
+// Adopts the data of an existing service. The data becomes the state in the data folder, under the name `adopted.<version>`. The peer's
+// first state record then names it as the program's state.
 
 import { createReadStream, existsSync } from 'node:fs'
 import { lstat, mkdir, readdir, readlink, realpath, stat } from 'node:fs/promises'
@@ -59,7 +59,10 @@ export async function adoptDirectory(
   }
 }
 
-/** Returns the name of the adopted state, if there is one. @throws InstarError HostFailed if the object cannot use that state */
+/**
+ * Returns the name of the adopted state, if there is one.
+ * @throws InstarError HostFailed if the adoption was interrupted, or the data has another version than the plan
+ */
 export function findAdopted(stateDirectory: string, plan: HostPlan): string | undefined {
   const space = findOccupant(stateDirectory)?.space ?? ''
   if (space !== unfinished && !space.startsWith(prefix)) return undefined
@@ -114,7 +117,10 @@ async function assertMovable(files: readonly string[], paths: readonly string[])
   }
 }
 
-/** Returns the size and time of each file. Refuses entries that a rollback cannot restore, such as links that lead out of the folder. */
+/**
+ * Returns the size and modification time of each file. Throws for entries that a rollback cannot restore, such as symbolic links that lead
+ * out of the folder.
+ */
 async function listFiles(root: string, copies: boolean, volumes: readonly string[] = []): Promise<Map<string, string>> {
   const files = new Map<string, string>()
   const top = await stat(root)

@@ -1,5 +1,5 @@
-// The folder `aside` of a store holds data on which a version has run, and which no state has any more (R24). Only the operator deletes
-// that data. A retry often leaves the same files again, and these are kept only once.
+// The folder `aside` of a store holds data on which a version has run, but which no longer belongs to any state (R24). Only the operator
+// deletes that data. A retried upgrade often leaves identical files, which are stored only once.
 
 import { randomBytes } from 'node:crypto'
 import { existsSync, lstatSync } from 'node:fs'
@@ -13,7 +13,7 @@ import { hasSameFiles } from './compare-folders.js'
 import { directoryOf, findDirectory } from './directories.js'
 import { scanOnce } from './scan-directory.js'
 
-/** Sets the files of a state aside, in a state directory or the directory of a volume. Returns their new path. It is safe to repeat. */
+/** Sets the files of a state aside, in a state directory or the directory of a volume. Returns their new path. It is idempotent. */
 export async function setFilesAside(directory: string, space: string, version: number): Promise<string | undefined> {
   const files = await findDirectory(directory, space)
   if (files === undefined) return undefined
@@ -24,7 +24,7 @@ export async function setFilesAside(directory: string, space: string, version: n
   return path
 }
 
-/** Like {@link setFilesAside}. The folder then replaces each equal one of the same version. */
+/** Like {@link setFilesAside}, but also deletes the identical folders that earlier attempts of the same version have set aside. */
 export async function setFilesAsideOnce(
   directory: string,
   space: string,
@@ -35,7 +35,8 @@ export async function setFilesAsideOnce(
   if (newest === undefined) return
   for (const path of listAttempts(directory, version).filter(each => each !== newest)) {
     if (!(await hasSameFiles(path, newest, signal))) continue
-    // A partly deleted folder must not look like data. No record names the new path, so the cleanup after a crash deletes it.
+    // Rename the folder first, so that a partly deleted folder never looks like valid data. No record names the new path, so the cleanup
+    // after a crash deletes it.
     const doomed = directoryOf(directory, `unused.${randomBytes(8).toString('hex')}`)
     await noLinks.rename(path, doomed)
     await noLinks.remove(doomed)
@@ -43,9 +44,8 @@ export async function setFilesAsideOnce(
 }
 
 /**
- * Checks that a further attempt of a version cannot fill a disk. Each disk needs twice the room that the changes of the earlier attempts
- * take on it.
- *
+ * Checks that another attempt of a version cannot fill a disk. Each disk needs twice as much free space as the changes of the earlier
+ * attempts occupy on it.
  * @param directories the directories of all parts of the state
  * @param due the states of earlier attempts that are not set aside yet
  * @throws InstarError DiskFull
@@ -74,10 +74,10 @@ export async function assertRoomForRetry(
   }
 }
 
-/** Estimates the bytes of these dumps and folders, without the files that the folder `data` has with the same size and time. */
+/** Estimates the disk usage of these dumps and folders. Files that have the same size and modification time in the folder `data` are not counted. */
 export async function sizeOfChanges(paths: readonly string[], data: string): Promise<number> {
   if (fileHelper) return fileHelper.call('sizeOfChanges', paths, data)
-  // The estimate skips an entry that the service is replacing, or has closed.
+  // The estimate skips an entry that the service is replacing, or has made unreadable.
   const scan = (folder: string) => scanOnce(folder, nextTurn, { onError: () => undefined })
   const [present, bytesByInode] = [existsSync(data) ? await scan(data) : undefined, new Map<number, number>()]
   for (const each of paths) {

@@ -9,15 +9,18 @@ import { errorCodeOf, InstarError, messageOf } from '@instar/core'
 import type * as Xattr from '@napi-rs/xattr'
 import { noLinks } from '@instar/disk'
 
-/** Other attributes belong to the machine's security policy or to one kind of file system. */
+/** The extended attributes that are copied. All others belong to the machine's security policy, or to one kind of file system. */
 const copiedNames = /^(user\.|trusted\.|system\.posix_acl_)/
-/** These attributes of a top folder describe that very folder, and not the state in it. */
+/** The attributes of a state's top folder that are not copied, because they describe that particular folder and not the data in it. */
 const namesOfPlace = /^\w+\.(instar|overlay)\./
-/** Marks a copy whose top has all attributes of the original. Those of Instar 0.4.0 have none, and must not remove a folder's ACL. */
+/**
+ * Marks a copy whose top folder has all attributes of the original. Copies made by Instar 0.4.0 have no attributes there, so restoring them
+ * must not remove the folder's ACL.
+ */
 const completeMark = 'user.instar.complete'
 
 let addon: typeof Xattr | undefined
-// A confined process cannot load native code after it has been locked.
+// Load the addon now, because a confined process cannot load native code after it has been locked down.
 if (process.platform === 'linux' && process.execArgv.includes('--allow-addons')) xattr()
 
 /** Gives `target` the owner, mode, extended attributes and modification time of `source`, which `wanted` describes. */
@@ -26,7 +29,7 @@ export async function copyAttributes(source: Buffer, wanted: Stats, target: Buff
   const hasOtherOwner = uid !== wanted.uid || gid !== wanted.gid
   if (hasOtherOwner) await setOwner(target, wanted.uid, wanted.gid)
   if (wanted.isSymbolicLink()) return
-  // A directory stays writable until the last round has filled it.
+  // Keep a directory writable, because later rounds of the copy must still fill it.
   if ((await replaceExtendedAttributes(target, extendedAttributesOf(source))) || hasOtherOwner || mode !== wanted.mode)
     await noLinks.on(target, pinned => chmod(pinned, (wanted.mode & 0o7777) | (wanted.isFile() ? 0 : 0o700)))
   if (wanted.isFile() && Math.abs(mtimeMs - wanted.mtimeMs) > 0.002)
@@ -36,7 +39,7 @@ export async function copyAttributes(source: Buffer, wanted: Stats, target: Buff
 /** All attributes of a folder, in a form that JSON can store. */
 export type FolderAttributes = [uid: number, gid: number, mode: number, extended: Array<[string, string]>]
 
-/** Sets them, as far as this process may. */
+/** Sets the owner, mode and extended attributes of a folder, as far as this process is permitted to. */
 export async function setFolderAttributes(folder: Buffer, [uid, gid, mode, extended]: FolderAttributes): Promise<void> {
   await setFolderOwner(folder, uid, gid)
   await replaceExtendedAttributes(
@@ -47,21 +50,21 @@ export async function setFolderAttributes(folder: Buffer, [uid, gid, mode, exten
 }
 
 /**
- * Gives the top folder of a state the owner, mode, ACLs and extended attributes of another one, as far as this process may (R26).
- *
- * @param live says which of the two is a folder of the service. The others are copies
+ * Copies the owner, mode, ACLs and extended attributes from one state's top folder to another's, as far as this process is permitted to
+ * (R26).
+ * @param live which of the two folders the service uses. Any other folder is a copy
  */
 export async function copyAccess(source: string, target: string, live: 'source' | 'target' | 'neither'): Promise<void> {
   const [{ uid, gid, mode }, folder] = [lstatSync(source), Buffer.from(target)]
   const wanted = extendedAttributesOf(Buffer.from(source))
   await setFolderOwner(folder, uid, gid)
   const isComplete = (live === 'source' || wanted.has(completeMark)) && maybeCopyTopAttributes(wanted, folder)
-  // Only root can move the entries of a write-protected folder.
+  // Keep the folder writable unless this process is root, because only root can move the entries of a write-protected folder.
   await setFolderMode(folder, process.geteuid?.() === 0 ? mode : mode | 0o700)
   maybeSetAttribute(folder, completeMark, isComplete && live !== 'target' ? '31' : undefined)
 }
 
-/** Returns whether the folder now has these attributes, and no others. */
+/** Tries to give a folder exactly these attributes, and returns whether that succeeded. */
 function maybeCopyTopAttributes(wanted: ReadonlyMap<string, string>, folder: Buffer): boolean {
   const present = extendedAttributesOf(folder)
   return [...new Set([...wanted.keys(), ...present.keys()])]
@@ -84,13 +87,13 @@ function maybeSetAttribute(path: Buffer, name: string, value: string | undefined
 }
 
 async function setFolderOwner(folder: Buffer, uid: number, gid: number): Promise<void> {
-  // Only root can have set a group of which the peer's user is no member. The copy lacks that group, so it must stay.
+  // Keep a group to which the peer's user does not belong. Only root can have set it, and the copy lacks it, so it could not be restored.
   if (process.geteuid?.() !== 0 && process.getgroups?.().includes(lstatSync(folder).gid) === false) return
   await setOwner(folder, uid, gid)
 }
 
 async function setFolderMode(folder: Buffer, mode: number): Promise<void> {
-  // With a foreign group, each chmod clears the bit setgid.
+  // Skip a needless chmod, because each chmod clears the setgid bit if this process is not in the folder's group.
   if (lstatSync(folder).mode !== mode)
     await noLinks.on(folder, pinned => chmod(pinned, mode & 0o7777)).catch(unlessForeign)
 }
@@ -107,12 +110,18 @@ export async function setOwner(path: Buffer, uid: number, gid: number): Promise<
     .catch(unlessForeign)
 }
 
-/** Only root can give files away. The service runs as this process's user, so it can use the copy anyway. */
+/**
+ * Ignores errors that mean that this process may not change an owner, which only root can. The service runs as this process's user, so it
+ * can use the copy anyway.
+ */
 function unlessForeign(error: unknown): void {
   if (!['EPERM', 'EINVAL'].includes(errorCodeOf(error))) throw error
 }
 
-/** Returns the values in hexadecimal, with ACLs last. Finds attributes only on Linux, and only if the path is valid UTF-8. */
+/**
+ * Returns the extended attributes of an entry, with hexadecimal values and with ACLs last. Finds attributes only on Linux, and only if the
+ * path is valid UTF-8.
+ */
 export function extendedAttributesOf(path: Buffer): Map<string, string> {
   if (process.platform !== 'linux' || !isUtf8(path)) return new Map()
   const { listAttributesSync, getAttributeSync } = xattr()
@@ -147,7 +156,7 @@ export function listAcls(path: Buffer): Array<[string, string]> {
   return [...extendedAttributesOf(path)].filter(([name]) => name.startsWith('system.'))
 }
 
-/** Says why a rollback could not put back an entry of the folder `root`, and what to do. Returns `undefined` if it could. */
+/** Returns the reason why a rollback could not restore an entry of the folder `root`, with a remedy. Returns `undefined` if it could. */
 export function whyNotRestorable(path: string | Buffer, stats: Stats, root: Stats): string | undefined {
   const isFolder = stats.isDirectory()
   if (isFolder && stats.dev !== root.dev)
@@ -162,7 +171,7 @@ export function whyNotRestorable(path: string | Buffer, stats: Stats, root: Stat
   }
 }
 
-/** Returns whether the attributes differed. The caller must then set the mode again. */
+/** Replaces the extended attributes of an entry, and returns whether they differed. If so, the caller must set the mode again. */
 async function replaceExtendedAttributes(target: Buffer, wanted: Iterable<[string, string]>): Promise<boolean> {
   const present = extendedAttributesOf(target)
   if ([...wanted].join() === [...present].join()) return false
@@ -186,7 +195,7 @@ export function loadNativeCode(): void {
   if (process.platform === 'linux') xattr()
 }
 
-/** Loads the native code at its first use, because most services have no files. */
+/** Loads the native addon on first use, because most services have no files. */
 function xattr(): typeof Xattr {
   return (addon ??= createRequire(import.meta.url)('@napi-rs/xattr') as typeof Xattr)
 }

@@ -1,5 +1,5 @@
-// Says where the files of a state directory are. By default they are inside it. If the operator has named a folder, the file
-// `<directory>.binding` records that. The record lies beside the directory, because a host can change everything inside.
+// Locates the files of a state directory. By default they are inside it. If the operator has named another folder, the file
+// `<directory>.binding` records that. This file is next to the directory, because a host can change everything inside.
 
 import { randomBytes } from 'node:crypto'
 import { existsSync, lstatSync, statSync } from 'node:fs'
@@ -7,10 +7,10 @@ import { dirname, join, relative, resolve } from 'node:path'
 import { errorCodeOf, InstarError, maybeParseJson } from '@instar/core'
 import { isInside, noLinks, replaceFile, scratchSuffix } from '@instar/disk'
 
-/** The file that names the peer in a folder that was adopted in place. */
+/** The name of the file that records which peer uses a folder that was adopted in place. */
 export const claimName = '.instar-peer'
 
-/** A folder that the operator has named. Its paths contain no link. */
+/** A folder that the operator has chosen for a state's files. Its paths contain no symbolic links. */
 interface Binding {
   readonly folder: string
   /** Where the folder's disk was mounted when it was bound. */
@@ -19,29 +19,29 @@ interface Binding {
   readonly store?: string | undefined
 }
 
-/** The name of the folder for snapshots inside a bound folder, and the end of that name beside one. */
+/** The name of the snapshot folder inside a bound folder. A snapshot folder next to a bound folder has this name as its suffix. */
 export const snapshotsName = '.instar-snapshots'
 
-/** Returns the path of the record. No service may be able to write it. */
+/** Returns the path of a directory's binding file. No service may have write access to it. */
 export function bindingFileOf(directory: string): string {
   return `${resolve(directory)}.binding`
 }
 
-/** Returns undefined if the files are inside the directory. @throws InstarError StateDamaged */
+/** Returns the folder to which a state directory is bound. Undefined if the files are inside the directory. @throws InstarError StateDamaged */
 export function findBinding(directory: string): Binding | undefined {
   const path = bindingFileOf(directory)
-  // The copy of a rehearsal is never bound. A host could forge its record.
+  // Ignore binding files in the scratch folder. A rehearsal's copy is never bound, and a host could forge such a file.
   if (dirname(path).endsWith(scratchSuffix) || !existsSync(path)) return undefined
   const binding = maybeParseJson(noLinks.text(path) ?? '') as Binding | undefined
   if (typeof binding?.folder === 'string') return binding
   throw new InstarError('StateDamaged', `The file ${path} names no folder: restore it from a copy.`)
 }
 
-/** Makes `folder` the data folder of an existing directory. Moves no files, so snapshots that exist keep their place. */
+/** Makes `folder` the data folder of an existing directory. Moves no files, so existing snapshots stay where they are. */
 export async function bind(directory: string, folder: string): Promise<void> {
   const before = findBinding(directory)
   const used = storeOf(directory)
-  // A store inside the folder moves with the folder.
+  // If the snapshot store was inside the old folder, it has moved with that folder.
   const moved =
     before !== undefined && isInside(before.folder, used) ? [join(folder, relative(before.folder, used))] : []
   const kept = [...moved, used].find(each => ['files', 'aside'].some(name => noLinks.list(join(each, name)).length > 0))
@@ -84,7 +84,10 @@ export function mountPointOf(path: string): string {
   return parent === path || statSync(parent).dev !== statSync(path).dev ? path : mountPointOf(parent)
 }
 
-/** Creates a store on a folder's disk, beside the folder if possible. Its name is new, so the snapshots of a replaced peer stay untouched. */
+/**
+ * Creates a snapshot store on a folder's disk, next to the folder if possible. The store gets a random name, so the snapshots of a replaced
+ * peer stay untouched.
+ */
 async function makeStore(folder: string): Promise<string> {
   const makeIn = async (parent: string): Promise<string> => {
     const store = join(parent, randomBytes(4).toString('hex'))

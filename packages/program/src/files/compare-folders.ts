@@ -21,7 +21,7 @@ export async function countDifferences(one: string, other: string, signal: Abort
   return count
 }
 
-/** Whether two folders surely have the same entries, with the same contents, owners and modes. It follows no link, and never rejects. */
+/** Whether two folders certainly have the same entries, with the same contents, owners and modes. It follows no symbolic link, and never rejects. */
 export async function hasSameFiles(
   one: string,
   other: string,
@@ -36,14 +36,14 @@ export async function hasSameFiles(
     if (left.size !== right.size || [...left.values()].some(each => !looksSame(each, right.get(each.path))))
       return false
     for (const { path, stats, mark } of left.values()) {
-      // A shared file has the same mark on both sides.
+      // Equal marks (inode metadata) mean that both folders share this file through a hard link, so its content needs no comparison.
       if (!stats.isFile() || mark === right.get(path)?.mark) continue
       const [a, b] = [toBytes(fromText(one) + path), toBytes(fromText(other) + path)]
       if (!(await noLinks.on(a, first => noLinks.on(b, second => hasSameContent(first, second, rest))))) return false
     }
     return true
   } catch {
-    // The caller then keeps both folders.
+    // After an error, report a difference, so that the caller keeps both folders.
     return false
   }
 }
@@ -71,7 +71,7 @@ async function isSame(kind: Kind, one: string, other: string): Promise<boolean> 
   return hasSameContent(one, other)
 }
 
-/** Compares two files. @param rest runs between two chunks */
+/** Whether two files have the same content. @param rest runs between two chunks */
 export async function hasSameContent(one: PathLike, other: PathLike, rest?: () => Promise<void>): Promise<boolean> {
   const { size } = statSync(one)
   if (size !== statSync(other).size) return false

@@ -3,16 +3,16 @@
 import { read, readSync, write, writeSync } from 'node:fs'
 import { promisify } from 'node:util'
 
-/** Two open files of one size. Several threads can share the work. */
+/** The job of making one open file equal to another of the same size. Several threads can share this job. */
 export interface Comparison {
   readonly source: number
   readonly target: number
   readonly size: number
-  /** Whether the target has only zeros, which need no reading. */
+  /** Whether the target contains only zeros, so that it need not be read. */
   readonly isEmpty: boolean
-  /** Whether to make synchronous calls. */
+  /** Whether to use synchronous reads and writes, which are faster but block the thread. */
   readonly isUrgent: boolean
-  /** One number in shared memory: how many parts have been begun. */
+  /** A counter in shared memory: how many 1 MiB parts the threads have claimed. */
   readonly begun: Int32Array
 }
 
@@ -26,7 +26,7 @@ interface Access {
 
 const partBytes = 1024 * 1024
 const [readLater, writeLater] = [promisify(read), promisify(write)]
-/** Two chunks of this size stay in the processor's cache until they are compared. */
+/** Synchronous I/O, with chunks small enough that two stay in the CPU cache until they are compared. */
 const urgent: Access = { chunkBytes: 256 * 1024, read: readSync, write: writeSync }
 const patient: Access = {
   chunkBytes: partBytes,
@@ -35,9 +35,8 @@ const patient: Access = {
 }
 
 /**
- * Takes one MiB after the other, and writes the blocks that differ. Returns whether it has written any.
- *
- * @param between runs between two parts, and learns whether the last one has changed
+ * Compares the files in parts of 1 MiB, and overwrites the target's blocks that differ. Returns whether it has written any.
+ * @param between runs between two parts, and receives whether the last part was written to
  */
 export async function compareParts(
   { source, target, size, isEmpty, isUrgent, begun }: Comparison,
@@ -45,7 +44,7 @@ export async function compareParts(
 ): Promise<boolean> {
   const { chunkBytes, read, write } = isUrgent ? urgent : patient
   const [wanted, present] = [Buffer.allocUnsafe(Math.min(size, chunkBytes)), Buffer.alloc(Math.min(size, chunkBytes))]
-  // A difference makes the loop write a whole block. Small holes would fragment a new file.
+  // Any difference rewrites a whole block. A new file gets larger blocks, because small holes would fragment it.
   const blockBytes = isEmpty ? 64 * 1024 : 4096
   let writes = 0
   for (;;) {
@@ -71,7 +70,7 @@ export async function compareParts(
   }
 }
 
-/** Makes all threads end after their present part. */
+/** Makes all threads stop after their current part. */
 export function skipRest({ begun, size }: Comparison): void {
   Atomics.store(begun, 0, Math.ceil(size / partBytes))
 }

@@ -1,4 +1,5 @@
-// A thread that helps to compare large files. After an error, write-differences.ts repeats the work alone, and so meets that error itself.
+// A worker thread that helps to compare large files. It reports a failure without details, because write-differences.ts then repeats the
+// work alone, and gets the same error.
 
 import { parentPort } from 'node:worker_threads'
 import { compareParts, type Comparison } from './compare-parts.js'

@@ -20,17 +20,23 @@ export class ContainerFiles {
     this.#paths = paths
   }
 
-  /** Whether the peer may have files of a container's users. */
+  /** Whether the peer may have files that belong to a container's users. */
   get mayExist(): boolean {
     return existsSync(this.#paths.images) || existsSync(this.#paths.owners)
   }
 
-  /** Lets this process reach such files. Never rejects, because the start of a container reports what the machine lacks. */
+  /**
+   * Starts the helper process through which this process accesses the files of container users. Never rejects, because starting a container
+   * later reports what the machine lacks.
+   */
   async open(): Promise<void> {
     if (this.mayExist) await useFileHelper().catch(() => undefined)
   }
 
-  /** Does the slow work for these programs, while another one may run. @throws InstarError ProcessNotStarted, DiskFull */
+  /**
+   * Does the slow preparation for these programs, such as building their image layers. Another program may be running meanwhile.
+   * @throws InstarError ProcessNotStarted, DiskFull
+   */
   async prepare(programs: readonly ProgramPlan[], folderOf: VolumesJob['folderOf']): Promise<void> {
     const { images, owners } = this.#paths
     const processes = programs.filter(hasContainers).flatMap(each => processesOf(each))
@@ -42,7 +48,7 @@ export class ContainerFiles {
     for (const { bundle } of processes) await this.layerOf(bundle, await folderOf(bundle))
   }
 
-  /** Returns the layer with those files of an image that do not belong to root. */
+  /** Returns the overlay layer with those files of an image that do not belong to root. Creates it if it is missing. */
   async layerOf(bundle: string, image: string): Promise<string> {
     const layer = join(this.#paths.images, bundle)
     if (!existsSync(layer)) await this.#inTurn(() => onDisk(layer, () => makeOwnedLayer(image, layer)))
@@ -54,7 +60,7 @@ export class ContainerFiles {
     const { images, bundles } = this.#paths
     for (const name of noLinks.list(images).filter(each => !existsSync(join(bundles, each))))
       await this.#inTurn(async () => {
-        // A partly deleted layer must not look complete.
+        // Rename the layer first, so that a partly deleted layer never looks complete.
         const doomed = join(images, name.replace(/^\w+$/, '$&.old'))
         if (!name.includes('.')) await noLinks.rename(join(images, name), doomed)
         await noLinks.remove(doomed)
@@ -70,7 +76,10 @@ export class ContainerFiles {
     for (const volume of await listMountedVolumes(job, this.#paths)) await fillVolume(volume)
   }
 
-  /** Gives the volumes of a release without containers to the users who will write them. Until now, one user has owned all files. */
+  /**
+   * Changes the owners of volumes that a release without containers has used, and in which one user owned all files. Each volume goes to
+   * the container user who will write to it.
+   */
   async setOwners(job: VolumesJob): Promise<void> {
     for (const volume of await listMountedVolumes(job, this.#paths)) {
       const { uid, gid } = userOf(volume.process, await realpath(volume.image))
@@ -78,7 +87,10 @@ export class ContainerFiles {
     }
   }
 
-  /** A release without containers can use only the files of the peer's user. Root's own programs can use all files. */
+  /**
+   * Returns the files to the peer's user, because a release without containers can use no others. A program that runs as root can use all
+   * files anyway.
+   */
   async #giveBack(job: VolumesJob): Promise<void> {
     if (!this.mayExist || (fileHelper === undefined && (job.program.image === undefined || process.geteuid?.() !== 0)))
       return

@@ -19,26 +19,26 @@ import type { CompareThreads } from './write-differences.js'
 
 export interface DirectoryCopyInit {
   readonly from: string
-  /** The names to skip at the top. Default: those of an operator's folder. */
+  /** The top-level names to skip. Default: the names that Instar reserves in an operator's folder. */
   readonly reserved?: readonly string[]
-  /** An empty directory. */
+  /** The destination, which must be an empty directory. */
   readonly to: string
   readonly signal: AbortSignal
   /** Whether a service can change the files between the first and the last round. */
   readonly isLive?: boolean
-  /** Set it for one quick round while that service is suspended. */
+  /** Whether the service is suspended. The copy then makes a single, quick round. */
   readonly isSuspended?: boolean
-  /** Makes a round fail with DiskFull before it takes the room that the running service needs. */
+  /** Makes a round fail with DiskFull before it uses up the free space that the running service needs. */
   readonly leavesRoom?: boolean
   /** Flushes the disk while a long round runs. One large sync at its end would stall the writes of the service. */
   readonly flushesEarly?: boolean
-  /** For a snapshot: the earlier one with which it shares unchanged files. */
+  /** For a snapshot: the earlier snapshot, with which it shares unchanged files through hard links. */
   readonly base?: SnapshotBase | undefined
-  /** A further base, for a disk that has no room for the other files. */
+  /** A second base snapshot. It is used only if the disk has no space for the files that `base` cannot share. */
   readonly fallbackBase?: SnapshotBase | undefined
   /** Whether each round syncs its result to the disk, and that of all earlier rounds. */
   readonly isDurable?: boolean
-  /** Without it, the rounds compare the contents of all files that have changed in the last seconds. */
+  /** Lists the files that the service has open. Without it, the rounds compare the contents of all files that have changed in the last seconds. */
   readonly openFiles?: OpenFiles | undefined
   readonly threads?: CompareThreads | undefined
   /** Receives the size of the copy after each part of the work. */
@@ -58,18 +58,21 @@ const filesAtOnce = 8
 const linksAtOnce = 32
 const singleSyncsMax = 2000
 const flushEveryMs = 200
-/** Frees the helper's memory of a copy. After a failure, the helper has ended, and has none. */
+/**
+ * Frees a copy's memory in the helper process once this object is garbage-collected. Errors are ignored, because they mean that the helper
+ * has exited.
+ */
 const unused = new FinalizationRegistry(id => void fileHelper?.call('forgetCopy', id).catch(() => undefined))
 
-/** Copies contents, hard links and attributes. Sockets and pipes are left out, because they hold no data. */
+/** Copies a directory in rounds, with its contents, hard links and attributes. Sockets and pipes are left out, because they hold no data. */
 export class DirectoryCopy {
   /** The fingerprints of the copied files, by their paths. */
   readonly fingerprints = new Map<string, number>()
   #bytes = 0
-  /** If a round has written nothing, the next one cannot be shorter. */
+  /** The number of writes so far. If a round has written nothing, another round could not be shorter. */
   #writes = 0
   #init: DirectoryCopyInit
-  /** The mark that each copied path had before it was read. */
+  /** The mark (a summary of the metadata) that each copied path had before it was read. A different mark means that the path has changed. */
   readonly #marks = new Map<string, string>()
   /** The inode of each path that is shared with the base. */
   readonly #shared = new Map<string, number>()
@@ -81,7 +84,7 @@ export class DirectoryCopy {
   readonly #helper = fileHelper
   #idInHelper: string | undefined
   #locked: readonly Entry[] = []
-  /** Whether all early flushes have succeeded. Linux reports a failure only to one of them. */
+  /** Whether all early flushes have succeeded. Linux reports a write error to only one flush, so the result must be remembered. */
   #flushed = Promise.resolve(true)
   #flushAtMs = Infinity
   #isLast = false
@@ -138,7 +141,8 @@ export class DirectoryCopy {
     const { changed, hardLinks, locked, size } = this.#sort(found.values())
     const update = (entry: Entry): Promise<void> => this.#update(entry)
     const { inPlace = [], folders = [], others = [] } = Object.groupBy(changed, each => this.#turnOf(each))
-    // A database deletes its log when it stops. The disk can free those blocks while the database is compared.
+    // Delete and update concurrently. A database deletes its log when it stops, and the disk can free those blocks while the database file
+    // is compared.
     await allEnded([this.#remove(gone.reverse()), this.#each(inPlace, 1, update)])
     await this.#each(folders, 1, update)
     const copied = await this.#fit(await this.#share(others, this.#init.base))
@@ -183,17 +187,17 @@ export class DirectoryCopy {
 
   async #sync(): Promise<void> {
     const paths = [...this.#unsynced].filter(path => path === '/' || /^[df]/.test(this.#marks.get(path) ?? ''))
-    // Callers must not wait for the writes of other programs.
+    // Never sync the whole file system in the last round, because paused callers would then wait for the writes of other programs.
     const isWhole = !this.#isLast && paths.length > singleSyncsMax && (await this.#flushed)
     if (!isWhole || !(await maybeSyncFileSystem(this.#init.to)))
       await this.#each(paths, filesAtOnce, path => noLinks.sync(this.#target(path)))
     this.#unsynced.clear()
   }
 
-  /** Links the files that the base has too. Returns the other entries. */
+  /** Hard-links the files that are unchanged in the base snapshot. Returns the other entries. */
   async #share(entries: readonly Entry[], base: SnapshotBase | undefined): Promise<readonly Entry[]> {
     if (base === undefined) return entries
-    // A database may write to its file when it stops, and callers would then wait for a whole copy.
+    // Do not share large open files. A database may write to its file when it stops, and callers would then wait for a complete copy of it.
     const isBusy = ({ stats }: Entry): boolean => stats.size > chunkBytes && this.#scan.open?.has(stats.ino) === true
     const wanted = entries.filter(each => each.stats.isFile() && !this.#isOwn(each.path) && !isBusy(each))
     const rest = new Set(entries)
@@ -225,7 +229,7 @@ export class DirectoryCopy {
       if (!(await base.equals(entry, this.#source(path), kept, () => this.#rest()))) return false
       if (isNew) this.#unsynced.add(path)
     }
-    // Two files of the data must not become one.
+    // Never link two separate files of the data to the same inode.
     if (isNew ? this.#sharedInodes.has(kept.ino) : this.#shared.get(path) !== kept.ino) return false
     if (isNew) linkSync(existing, target)
     if (isNew) this.#writes++
@@ -235,7 +239,7 @@ export class DirectoryCopy {
     return true
   }
 
-  /** Finds the entries that need work, in one pass. `locked` has the directories that their owner cannot change. */
+  /** Finds the entries that need work, in one pass. `locked` lists the directories on which their owner lacks full permissions. */
   #sort(entries: Iterable<Entry>) {
     const [changed, hardLinks, locked]: [Entry[], Entry[], Entry[]] = [[], [], []]
     const size = { files: 0, bytes: 0 }
@@ -254,13 +258,16 @@ export class DirectoryCopy {
     return { changed, hardLinks, locked, size }
   }
 
-  /** Directories come before their contents. A large file that exists needs no new name. */
+  /**
+   * Assigns an entry to a batch. Directories are created before their contents. A large file that the copy already has is updated in place,
+   * and so can go first.
+   */
   #turnOf({ path, stats }: Entry): 'inPlace' | 'folders' | 'others' {
     if (stats.isDirectory()) return 'folders'
     return stats.size > chunkBytes && this.#isOwn(path) ? 'inPlace' : 'others'
   }
 
-  /** Whether the copy has an entry that it may change. */
+  /** Whether the copy has this entry and may change it, because it is not shared with the base snapshot. */
   #isOwn(path: string): boolean {
     return this.#marks.has(path) && !this.#shared.has(path)
   }
@@ -287,7 +294,7 @@ export class DirectoryCopy {
   async #update(entry: Entry): Promise<void> {
     const { path, stats, mark } = entry
     const target = this.#target(path)
-    // A shared file never changes.
+    // Never change a shared file in place, because the base snapshot would change too.
     if (this.#shared.has(path)) await noLinks.remove(target).then(() => this.#forget(path))
     const isNew = !this.#marks.has(path)
     let isWritten = true
@@ -311,7 +318,7 @@ export class DirectoryCopy {
     if (isWritten && (!stats.isFile() || stats.size > chunkBytes)) this.#unsynced.add(dirname(path))
   }
 
-  /** Makes an entry another name of the file that its mark names. */
+  /** Creates an entry as a hard link to the file whose path is in the entry's mark. */
   async #link({ path, mark }: Entry): Promise<void> {
     const [first, target] = [this.#target(mark.slice(1)), this.#target(path)]
     const [wanted, present] = [first, target].map(each => lstatSync(each, { bigint: true, throwIfNoEntry: false })?.ino)
@@ -331,7 +338,7 @@ export class DirectoryCopy {
     return noLinks.on(this.#source(entry.path), file => copyContents(file, entry.stats, this.#target(entry.path), how))
   }
 
-  /** Flushes a file if a later round relies on its mark. */
+  /** Flushes a source file that may be open, if a later round relies on its mark to detect changes. */
   async #flush({ path, mark, mayBeOpen }: Entry): Promise<void> {
     if (mayBeOpen === true && mark !== unsure && !this.#isLast) await noLinks.sync(this.#source(path))
   }
@@ -372,7 +379,7 @@ export class DirectoryCopy {
   }
 }
 
-/** Lets all writes end before it throws an error, because the caller then deletes the copy. */
+/** Waits for all writes before it throws the first error, because the caller then deletes the copy. */
 async function allEnded(running: ReadonlyArray<Promise<void>>): Promise<void> {
   await Promise.allSettled(running)
   await Promise.all(running)

@@ -7,10 +7,13 @@ import { freeBytes, noLinks } from '@instar/disk'
 import { fromText, toBytes, type Entry } from './scan-directory.js'
 import { writeDifferences, type Differences } from './write-differences.js'
 
-/** A file above this size is large. Its copy pauses between chunks. */
+/** A file above this size counts as large, and is copied in chunks with pauses between them. */
 export const chunkBytes = 1024 * 1024
 
-/** Gives a file the contents and the holes of another one. Returns whether it has written. @param source a pinned path */
+/**
+ * Copies the contents of a file, and preserves its holes. Returns whether it has written anything.
+ * @param source a path that `noLinks` has pinned to an open file
+ */
 export async function copyContents(
   source: Buffer,
   { size, blocks }: Stats,
@@ -27,7 +30,7 @@ export async function copyContents(
   return (await noLinks.on(target, file => writeDifferences({ ...how, size, source, target: file }))) || isNew
 }
 
-/** Checks that copies of these entries of `from` fit into the folder `to`. Reflinks need no room. @throws InstarError DiskFull */
+/** Checks that copies of these entries of `from` fit into the folder `to`. Reflinks need no space. @throws InstarError DiskFull */
 export async function assertRoomFor(entries: readonly Entry[], from: string, to: string, spare: number): Promise<void> {
   const files = entries.filter(each => each.stats.isFile())
   const [free, needed] = [await freeBytes(to), files.reduce((sum, each) => sum + each.stats.blocks * 512, spare)]
@@ -39,7 +42,7 @@ export async function assertRoomFor(entries: readonly Entry[], from: string, to:
   )
   await noLinks.remove(probe)
   if (canClone && free >= spare) return
-  // A rollback leaves no spare room, and must not omit a volume.
+  // Omit this advice for a rollback, which is the case without spare space, because a rollback must not leave out a volume.
   const orKeep = ', or mark a volume of media as kept with `instar service volume keep <volume>`'
   throw new InstarError(
     'DiskFull',
@@ -48,7 +51,10 @@ export async function assertRoomFor(entries: readonly Entry[], from: string, to:
   )
 }
 
-/** Clones a file if the file system has reflinks. A failed clone deletes its target, so the clone gets another name first. */
+/**
+ * Tries to clone a file with a reflink, and returns whether that worked. A failed clone deletes its target, so the clone is made under a
+ * temporary name.
+ */
 async function isCloned(source: Buffer, target: Buffer): Promise<boolean> {
   const clone = toBytes(`${dirname(target.toString('latin1'))}/.clone${randomBytes(8).toString('hex')}`)
   try {

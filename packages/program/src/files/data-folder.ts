@@ -1,9 +1,9 @@
 // The data folder has one path for the life of a peer, because much software stores that path (decision 23). An upgrade takes a snapshot
-// and then continues in the data folder. A rollback moves the folder's entries out, and the snapshot's entries in. The folder itself is never
-// renamed, so it can be a mount point. If the snapshot shares files, only the differences move (swap-differences.ts).
+// and then continues in the data folder. A rollback moves the folder's entries out, and the snapshot's entries in. The folder itself is
+// never renamed, so it can be a mount point. If the snapshot shares files, only the differences move (swap-differences.ts).
 //
 // The record `meta` alone decides which state is current. After a crash, `occupy` finishes an interrupted move, and then brings that state
-// into the data folder. Except while they prepare, no service may run while these functions work.
+// into the data folder. No service may run during these functions, except for those whose names begin with `prepare`.
 
 import { randomBytes } from 'node:crypto'
 import { existsSync } from 'node:fs'
@@ -34,12 +34,12 @@ import { excludeAsBase, large, remember, SnapshotBase } from './snapshot-base.js
 import { continueSwap, discardSwap, reserveRoomForSwap, SnapshotSwap } from './swap-differences.js'
 import { CompareThreads } from './write-differences.js'
 
-/** Names the state that the data folder must hold. */
+/** A request to bring one state's files into the data folder. `space` is the name of that state. */
 export interface Occupation {
   readonly space: string
-  /** The states that are still needed. The previous occupant's files are deleted unless it is one of them. Default: all states. */
+  /** The states that are still needed. The files now in the data folder are deleted unless their state is one of these. Default: all states. */
   readonly keep?: readonly string[] | undefined
-  /** The states of failed attempts. The files of such an occupant are not needed if they equal those of `space`. */
+  /** The states of failed attempts. If such a state is in the data folder, and its files equal those of `space`, they are deleted. */
   readonly failed?: readonly string[] | undefined
 }
 
@@ -51,7 +51,10 @@ interface Prepared {
   readonly atMs: number
 }
 
-/** The work ahead for each state directory. It ends with this process, because a power loss can change a file and keep its times. */
+/**
+ * The snapshot or swap that has been prepared for each state directory. It is never persisted, because a power loss can change a file
+ * without changing its timestamps.
+ */
 const prepared = new Map<string, Prepared>()
 
 /** Whether all files of a state are in the data folder. */
@@ -68,7 +71,7 @@ export async function occupy(stateDirectory: string, occupation: Occupation, sig
   if (interrupted?.phase === 'in' || interrupted?.phase === 'out') await move(stateDirectory, interrupted, signal)
   else if (interrupted && interrupted.phase !== 'at') await continueSwap(stateDirectory, interrupted, signal)
   const before = findOccupant(stateDirectory)?.space
-  // A crash can leave an outdated directory under the occupant's name.
+  // Delete any snapshot directory of the state that is in the data folder. A crash can leave an outdated one.
   if (before !== undefined) await noLinks.remove(directoryOf(stateDirectory, before))
   if (before === space) return
   const data = dataFolderOf(stateDirectory)
@@ -83,7 +86,7 @@ export async function occupy(stateDirectory: string, occupation: Occupation, sig
     for (const name of await entriesOf(data, reserved)) await noLinks.remove(inside(data, name))
     await noLinks.sync(data)
   } else if (before !== undefined) {
-    // On a full disk, the new folder needs the reserved room.
+    // Release the reserved disk space, because on a full disk the new folder needs it.
     await reserveRoomForSwap(stateDirectory, 0)
     await makeDirectory(stateDirectory, before)
     await move(stateDirectory, { phase: 'out', space: before }, signal)
@@ -95,7 +98,10 @@ export async function occupy(stateDirectory: string, occupation: Occupation, sig
   await (swap?.isNeeded ? swap.finish(undefined, signal) : move(stateDirectory, { phase: 'in', space }, signal))
 }
 
-/** Brings several folders back, and repeats a step that lacks room. A later folder may hold the files that have filled the disk. */
+/**
+ * Runs steps that each restore one folder, and retries those that failed on a full disk at the end. A later step may delete the files that
+ * have filled the disk.
+ */
 export async function occupyAll(steps: ReadonlyArray<() => Promise<void>>): Promise<void> {
   const failed: Array<() => Promise<void>> = []
   for (const step of steps)
@@ -106,7 +112,7 @@ export async function occupyAll(steps: ReadonlyArray<() => Promise<void>>): Prom
   for (const step of failed) await step()
 }
 
-/** Does most of a later `occupy` while the service runs. @throws InstarError DiskFull */
+/** Prepares the return to a snapshot while the service runs, so that a later `occupy` has little left to do. @throws InstarError DiskFull */
 export async function prepareReturn(
   stateDirectory: string,
   space: string,
@@ -173,25 +179,28 @@ async function copyFor(stateDirectory: string, isLive: boolean, signal: AbortSig
   return new DirectoryCopy({ from, to, reserved, signal, isLive, leavesRoom: true, base })
 }
 
-/** Whether the data is worth an overlay. The root of an image is one already. */
+/** Whether the data is so large that a rehearsal should use an overlay instead of a copy. False for an image's root, which already is an overlay. */
 export async function isLarge(directory: string): Promise<boolean> {
   if (isRoot(basename(directory))) return false
   return ((await sizeWithin(dataFolderOf(directory), { left: large.entries })) ?? Infinity) > large.bytes
 }
 
-/** Creates the data folder of a rehearsal for an overlay, whose top gets its owner and mode from that folder. */
+/**
+ * Creates a rehearsal's data folder as the upper layer of an overlay. It gets the real folder's owner and mode, because the overlay's top
+ * directory inherits them.
+ */
 export async function makeUpperFolder(copy: string, real: string): Promise<void> {
   if (fileHelper) return fileHelper.call('makeUpperFolder', copy, real)
   await noLinks.makeFolder(dataFolderOf(copy))
   await copyAccess(real, dataFolderOf(copy), 'source')
 }
 
-/** Returns the sizes of snapshots in bytes. A shared file counts only for the first one that has it. */
+/** Returns the sizes of snapshots in bytes. A hard-linked file counts only for the first snapshot that has it. */
 export async function sizesOfSnapshots(stateDirectory: string, spaces: readonly string[]): Promise<number[]> {
   if (fileHelper) return fileHelper.call('sizesOfSnapshots', stateDirectory, spaces)
   const [sizes, seen] = [new Array<number>(), new Set<number>()]
   for (const space of spaces) {
-    // The root of an earlier image stays in its folder, and ends with its state.
+    // The root file system of an earlier image has no snapshot. It stays in its data folder until its state is deleted.
     const isInFolder = isRoot(basename(stateDirectory)) && isOccupant(stateDirectory, space)
     const path = isInFolder ? dataFolderOf(stateDirectory) : directoryOf(stateDirectory, space)
     sizes.push((await sizeWithin(path, { left: Infinity }, seen)) ?? 0)
@@ -206,7 +215,7 @@ export async function sizeOfData(stateDirectory: string): Promise<number> {
   return (await sizeOfFolder(data)) - (isInside(data, store) ? await sizeOfFolder(dirname(store)) : 0)
 }
 
-/** Deletes an unfinished snapshot, and the work for a return. @param keptMs spares a snapshot that was prepared within this time */
+/** Deletes an unfinished snapshot, and the work of `prepareReturn`. @param keptMs a snapshot that was prepared within this time is not deleted */
 export async function discardSnapshot(stateDirectory: string, keptMs = 0): Promise<void> {
   const { copy, atMs = 0 } = prepared.get(stateDirectory) ?? {}
   if (copy !== undefined && performance.now() - atMs < keptMs) return
@@ -215,7 +224,8 @@ export async function discardSnapshot(stateDirectory: string, keptMs = 0): Promi
   await noLinks.remove(dirname(unfinishedFilesOf(stateDirectory)))
   const occupant = findOccupant(stateDirectory)
   if (occupant === undefined || occupant.phase === 'at') await discardSwap(stateDirectory)
-  // A snapshot that was interrupted just before its end already has the occupant's name, which the next snapshot needs.
+  // A snapshot that was interrupted just before completion already has the current state's name. Delete it, because the next snapshot needs
+  // that name.
   if (occupant?.phase === 'at') await noLinks.remove(directoryOf(stateDirectory, occupant.space))
 }
 
@@ -226,7 +236,7 @@ function takePrepared(stateDirectory: string): Prepared | undefined {
   return found
 }
 
-/** Keeps the occupant `from` as a snapshot. The files in the data folder then belong to the new state `to`. */
+/** Saves the state `from`, which is in the data folder, as a snapshot. The files in the data folder then belong to the new state `to`. */
 export async function takeSnapshot(
   stateDirectory: string,
   { from, to }: { readonly from: string; readonly to: string },
@@ -243,7 +253,7 @@ export async function takeSnapshot(
     await noLinks.rename(files, kept)
     await Promise.all([dirname(kept), storeOf(stateDirectory)].map(noLinks.sync))
     await setOccupant(stateDirectory, { phase: 'at', space: to })
-    // The empty folder of the unfinished snapshot stays, because callers would wait while the disk frees it.
+    // Do not delete the now empty parent folder of the snapshot, because paused callers would wait for that.
     takePrepared(stateDirectory)
     remember(stateDirectory, kept, copy.fingerprints.values())
   } catch (thrown) {
@@ -252,7 +262,10 @@ export async function takeSnapshot(
   }
 }
 
-/** Moves the snapshots from inside a bound folder to the peer's disk. A container can close its folder, or give all its files away. */
+/**
+ * Moves the snapshots from inside a bound folder to the peer's disk. A container could otherwise make them unreadable, or change the owner
+ * of all their files.
+ */
 export async function moveStoreOut(directory: string, signal: AbortSignal): Promise<void> {
   const { folder = '', store } = findBinding(directory) ?? {}
   if (store === undefined || !isInside(folder, store)) return
@@ -269,7 +282,7 @@ export async function moveStoreOut(directory: string, signal: AbortSignal): Prom
   if (noLinks.list(dirname(store)).length === 0) await noLinks.remove(dirname(store))
 }
 
-/** Lists the paths below `folder` that a snapshot lacks. It looks only `depth` levels deep, because callers are waiting. */
+/** Lists the paths below `folder` that a snapshot lacks. It searches only `depth` levels deep, because calls are paused meanwhile. */
 export async function addedPaths(folder: string, snapshot: string, depth = 3): Promise<string[]> {
   // The result only adds detail to a warning, so a folder that cannot be listed counts as empty.
   const list = (path: string) => readdir(path, { withFileTypes: true }).catch(() => [])
@@ -297,7 +310,7 @@ async function move(stateDirectory: string, occupant: Occupant, signal: AbortSig
   for (const path of [dirname(own), storeOf(stateDirectory)]) await noLinks.sync(path)
   await setOccupant(stateDirectory, { phase, space, move: id })
   await copyAccess(from, to, phase === 'in' ? 'target' : 'source')
-  // Between file systems, the entries are copied. The copy gets its second name once it is complete.
+  // Between file systems, the entries are copied. The copy is renamed once it is complete.
   const [unfinished, complete] = [join(to, `.instar-moving-${id}`), join(to, `.instar-moved-${id}`)]
   await noLinks.remove(unfinished)
   if (!existsSync(complete) && !(await renameEntries(from, to, phase, reserved))) {

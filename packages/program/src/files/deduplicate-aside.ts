@@ -1,5 +1,5 @@
-// A snapshot shares no file with data that is set aside (R26). So each further rollback sets a whole copy aside, and retries could fill
-// the disk (R24). To prevent that, the folders that are set aside share their equal files with each other.
+// A snapshot shares no file with data that is set aside (R26). So each further rollback sets a whole copy aside, and retries could fill the
+// disk (R24). To prevent that, the folders that are set aside share their identical files through hard links.
 
 import { linkSync, lstatSync, renameSync } from 'node:fs'
 import { basename, dirname, join } from 'node:path'
@@ -12,7 +12,7 @@ import { listAside, SnapshotBase } from './snapshot-base.js'
 /** The pairs of folders that this process has compared. */
 const finished = new Set<string>()
 
-/** Replaces equal files of the folders that are set aside by hard links. Ends early when `signal` aborts. */
+/** Replaces identical files in the set-aside folders with hard links. Ends early when `signal` aborts. */
 export async function deduplicateAside(directory: string, signal: AbortSignal): Promise<void> {
   const folders = listAside(directory).filter(each => basename(dirname(each)) === 'aside')
   if (folders.length < 2) return
@@ -28,7 +28,7 @@ export async function deduplicateAside(directory: string, signal: AbortSignal): 
 async function linkEqualFiles(directory: string, earlier: string, later: string, signal: AbortSignal): Promise<void> {
   const [base, from] = [new SnapshotBase(directory, earlier), fromText(later)]
   const [temporary, rest] = [join(storeOf(directory), 'link'), () => nextTurn(undefined, { signal })]
-  // Two files of one folder must not become one.
+  // Never link two separate files of one folder to the same inode.
   const linked = new Set<number>()
   const maybeLink = async (entry: Entry): Promise<void> => {
     const [one, other] = [toBytes(base.path + entry.path), toBytes(from + entry.path)]
@@ -49,7 +49,7 @@ async function linkEqualFiles(directory: string, earlier: string, later: string,
   await noLinks.remove(temporary)
 }
 
-/** A file may be missing on one side, or lie in a write-protected folder. A skipped file only takes room. */
+/** Ignores an error, such as a file that is missing on one side, or a write-protected folder. A skipped file only costs disk space. */
 function skip(): undefined {
   return undefined
 }

@@ -1,5 +1,5 @@
-// Says where the files of each state are (§8). One state, the *occupant*, has its files in the data folder, whose path never changes. Every
-// other state has the directory `files/<name of the state>` in the store. Directories that the record `meta` does not mention are deleted.
+// Locates the files of each state (§8). One state, the *occupant*, has its files in the data folder, whose path never changes. Every other
+// state has the directory `files/<name of the state>` in the store. Directories that the record `meta` does not mention are deleted.
 
 import { accessSync, constants, existsSync, lstatSync } from 'node:fs'
 import { chmod, lstat, mkdir, readdir } from 'node:fs/promises'
@@ -12,15 +12,15 @@ const folder = 'files'
 const ownerOnly = 0o700
 const occupantFolder = 'occupant'
 
-/** The folder in a state directory that holds the lists of parts. */
+/** The folder in a state directory that holds, for each old state, the list of its parts, such as volumes and databases. */
 export const partsFolder = 'parts'
 
 /** The state whose files are in the data folder (`at`), or are being moved `in` or `out`. After `gone`, the data folder is empty. */
 export interface Occupant {
-  /** The last two belong to swap-differences.ts. */
+  /** The phases `gather` and `place` belong to swap-differences.ts. */
   readonly phase: 'in' | 'at' | 'out' | 'gone' | 'gather' | 'place'
   readonly space: string
-  /** Names the temporary folders of a move. It is random, so the service's files cannot have these names. */
+  /** The id in the names of a move's temporary folders. It is random, so the service's files cannot have these names. */
   readonly move?: string | undefined
 }
 
@@ -32,14 +32,17 @@ export function isOfService(name: string): boolean {
   return !reservedNames.includes(name)
 }
 
-/** Lists the reserved names of a directory's data folder. The peer stores nothing in a folder of its own, so the service has all names there (R26). */
+/**
+ * Lists the names in a data folder that do not belong to the service. The peer stores its own entries only in a bound folder, so in any
+ * other folder the service may use those names too (R26).
+ */
 export function listReservedNames(directory: string): readonly string[] {
   if (findBinding(directory) !== undefined) return reservedNames
   const data = dataFolderOf(directory)
   return existsSync(data) && mountPointOf(data) === data ? ['lost+found'] : []
 }
 
-/** Whether the peer's user may not list a folder. */
+/** Whether the peer's user lacks the permission to list a folder. */
 export function isClosed(path: string | Buffer): boolean {
   try {
     accessSync(path, constants.R_OK | constants.X_OK)
@@ -66,7 +69,7 @@ export function findOccupant(stateDirectory: string): Occupant | undefined {
   return space === undefined ? undefined : { phase: phase as Occupant['phase'], space, move }
 }
 
-/** Records the occupant durably, as the name of an empty file. Renaming that file is atomic, and works on a full disk. */
+/** Durably records which state is in the data folder, as the name of an empty file. Renaming that file is atomic, and works on a full disk. */
 export async function setOccupant(stateDirectory: string, { phase, space, move }: Occupant): Promise<void> {
   const record = join(stateDirectory, occupantFolder)
   const path = join(
@@ -87,13 +90,13 @@ export async function settleOccupant(stateDirectory: string, space: string): Pro
   await setOccupant(stateDirectory, { phase: 'at', space })
 }
 
-/** Returns the path of a state's files while it is not the occupant. Validates the state's name to prevent path traversal. */
+/** Returns the path of a state's files while they are not in the data folder. Validates the state's name to prevent path traversal. */
 export function directoryOf(stateDirectory: string, space: string): string {
   invariant(/^[0-9a-z]+(\.[0-9a-z]+)*$/.test(space), `the space name ${space} is not a valid directory name`)
   return join(storeOf(stateDirectory), folder, space)
 }
 
-/** Returns the path of the list of a program's state, which says what the state consists of. Only a state that is out of use has one. */
+/** Returns the path of the file that lists the parts of a program's state. Only a state that is out of use has such a file. */
 export function partsFileOf(stateDirectory: string, space: string): string {
   return join(stateDirectory, partsFolder, basename(directoryOf(stateDirectory, space)))
 }
@@ -141,7 +144,7 @@ export async function syncTree(
   if (fileHelper) return fileHelper.call('syncTree', path, signal, sinceMs, reserved)
   signal.throwIfAborted()
   const found = lstatSync(path)
-  // A process in its first start may delete entries meanwhile.
+  // Ignore missing entries, because a process that is still in its first start may delete some meanwhile.
   for (const name of found.isDirectory() ? await entriesOf(path, reserved) : [])
     await syncTree(inside(path, name), signal, sinceMs, []).catch(unlessMissing)
   if ((found.isDirectory() || found.isFile()) && found.ctimeMs >= sinceMs) await noLinks.sync(path)
@@ -176,7 +179,10 @@ export async function isRenamed(source: Buffer, target: Buffer): Promise<boolean
   return path === target
 }
 
-/** Returns the oldest of these states that is newer than `space`. The name of a state begins with its generation, and adopted data is oldest. */
+/**
+ * Returns the oldest of these states that is newer than `space`. The name of a state begins with its generation number, and adopted data
+ * counts as the oldest.
+ */
 export function findNextState(spaces: readonly string[], space: string): string | undefined {
   const generationOf = (name: string): number => (name.startsWith('adopted.') ? 0 : Number.parseInt(name, 10))
   return spaces

@@ -1,15 +1,15 @@
-// The folders of a program besides `{data}`. Each has the directory `volumes/<name>`, which works like a state directory without a database.
-// Only the peer can reach it.
+// Manages the folders of a program besides `{data}`. Each has the directory `volumes/<name>`, which works like a state directory without a
+// database. Only the peer can access that directory.
 //
-// A volume follows the data folder by one rule. Before a command runs on a state, the volume gets back its snapshot of that state. If it has
-// none, its files continue in that state, and a snapshot stays with the state before. The rule needs no record of its own, so it also
-// repairs a crash between two folders.
+// One rule keeps a volume at the same state as the data folder. Before a command runs on a state, the volume's snapshot of that state is
+// restored. If there is none, the volume's files continue in that state, and the previous state gets a snapshot. The rule needs no record
+// of its own, so it also recovers from a crash between two folders.
 //
 // A release may keep or drop a volume that an earlier one rolled back. Its files are then *loose*: they belong to no state, so the peer
-// never deletes them. The root of an image (roots.ts) is the exception: it stays with its last state, and ends with that state.
+// never deletes them. The root of an image (roots.ts) is the exception: it stays with its last state, and is deleted with that state.
 //
-// A state can be older than a volume. The volume must then lose its newer content, or the step that has filled it would run twice (R26). It
-// returns to its next snapshot, which has the files from before that step. After the restore of a backup, it becomes empty.
+// A state can be older than a volume. The volume must then lose its newer content, or the migration step that filled it would run twice
+// (R26). It returns to its next snapshot, which has the files from before that step. After the restore of a backup, it becomes empty.
 
 import { accessSync, constants, existsSync, realpathSync, statSync } from 'node:fs'
 import { dirname, isAbsolute, join } from 'node:path'
@@ -61,13 +61,13 @@ interface Paths extends Pick<DataPaths, 'root' | 'state' | 'volumes'> {
   readonly keys?: readonly string[]
 }
 
-/** A folder that a command gets. */
+/** A volume's folder that is mounted for a command. */
 export interface VolumeMount {
   readonly name: string
   readonly path: string
-  /** Whether the operator has ever named a folder for it. */
+  /** Whether the operator has ever bound the volume to a folder. */
   readonly isBound?: boolean
-  /** In a rehearsal: the copy that must appear at `path`. A kept folder has none. */
+  /** In a rehearsal: the copy that must be mounted at `path`. A kept volume has no copy. */
   readonly copy: string | undefined
 }
 
@@ -79,9 +79,9 @@ export class FolderVolumes {
   readonly config: () => ConfigValues
   /** Whether the snapshots must survive a power cut. */
   protected readonly isDurable: boolean = true
-  /** The volumes of the last command. They keep their folders until the program has stopped. */
+  /** The volumes that the last command has used. Their folders must not change until the program has stopped. */
   #inUse: readonly string[] = []
-  /** The roots that are mounted by releases which overlap. */
+  /** The root file systems that overlapping releases have mounted, and that must not be touched meanwhile. */
   #spared: readonly string[] = []
 
   constructor(paths: Paths, config: () => ConfigValues) {
@@ -89,12 +89,12 @@ export class FolderVolumes {
     this.config = config
   }
 
-  /** Lists the operator's values for a program. If they change, the program must restart. */
+  /** Lists the folders that the operator has configured for a program's volumes. If they change, the program must restart. */
   bindingsOf(program: Declared): Array<string | undefined> {
     return foldersOf(program).map(name => this.config()[prefix + name])
   }
 
-  /** Lists the folders that a command of this program gets. */
+  /** Lists the volume folders to mount for a command of this program. */
   mountsOf(program: Declared): VolumeMount[] {
     return foldersOf(program).map(name => ({
       name,
@@ -109,12 +109,12 @@ export class FolderVolumes {
     return this.#realOf(name)
   }
 
-  /** Lists the volumes and roots of a program that neither its authors nor the operator keep. */
+  /** Lists the volumes and roots that a rollback restores: those that neither the authors nor the operator have marked as kept. */
   rolledBack(program: Declared): string[] {
     return volumesOf(withKept(program, this.config()), 'rolled back')
   }
 
-  /** Lists the folders of a program that only the operator keeps. */
+  /** Lists the volumes that the operator has marked as kept, although the authors have not. */
   markedKept(program: Declared): VolumeMount[] {
     const names = foldersOf(program, 'rolled back').filter(name => !this.rolledBack(program).includes(name))
     return this.mountsOf(program).filter(each => names.includes(each.name))
@@ -125,16 +125,16 @@ export class FolderVolumes {
     return [this.paths.root, ...boundFolders(this.paths.state), ...this.boundFolders(), ...(this.paths.keys ?? [])]
   }
 
-  /** Whether the operator keeps a volume. An interrupted move must end first. */
+  /** Whether the operator has marked a volume as kept. The mark takes effect only after an interrupted move has finished. */
   readonly isMarkedKept = (name: string): boolean =>
     this.config()[`kept.${name}`] !== undefined && findOccupant(this.directoryOf(name))?.phase === 'at'
 
-  /** Lists the roots that belong to a state. */
+  /** Lists the images' root file systems that belong to a state. */
   roots(): string[] {
     return this.#names().filter(name => isRoot(name) && findOwnerState(this.#realOf(name)) !== undefined)
   }
 
-  /** Returns one sentence for each earlier image that has written files into its root. */
+  /** Returns one warning for each earlier image that has written files into its root file system. */
   async leftBehind(): Promise<string[]> {
     const unused = this.roots().filter(name => !this.#inUse.includes(name))
     const sentences = await Promise.all(unused.map(name => describeLeftBehind(dataFolderOf(this.#realOf(name)))))
@@ -156,7 +156,7 @@ export class FolderVolumes {
       .flatMap(name => listSetAside(storeOf(this.#realOf(name))))
   }
 
-  /** Validates the folders of a program, and changes nothing. */
+  /** Checks that all volume folders of a program are usable, and changes nothing. */
   assertUsable(program: Declared): void {
     for (const name of foldersOf(program)) this.#assertUsable(name)
   }
@@ -173,14 +173,14 @@ export class FolderVolumes {
   }
 
   /**
-   * Leaves the roots of these programs alone until the next call, because the programs keep running while the state changes. The roots catch
-   * up later, as they do after a crash.
+   * Excludes the root file systems of these programs from all changes until the next call, because the programs keep running while the
+   * state changes. The roots are brought up to date later, as after a crash.
    */
   spare(...programs: readonly Declared[]): void {
     this.#spared = programs.flatMap(each => rootNamesOf(each))
   }
 
-  /** Gives the roots of a running program to another state. It moves no files. */
+  /** Assigns the root file systems of a running program to another state. It moves no files. */
   async passRoots(program: Declared, space: string): Promise<void> {
     for (const directory of rootNamesOf(program).map(name => this.directoryOf(name)))
       if (findOwnerState(directory) !== space) await setOccupant(directory, { phase: 'at', space })
@@ -191,7 +191,7 @@ export class FolderVolumes {
     return this.#names().some(name => !this.isMarkedKept(name) && hasSnapshot(this.directoryOf(name), space))
   }
 
-  /** Gives each volume its snapshot of a state, if it has one. No command may run. */
+  /** Restores each volume's snapshot of a state, if it has one. No command may be running. */
   async restore({ space, keep, failed = [] }: Occupation, signal: AbortSignal): Promise<void> {
     const names = this.#names().filter(each => !this.isMarkedKept(each) && hasSnapshot(this.directoryOf(each), space))
     const stepOf = (name: string) => async () => {
@@ -203,7 +203,7 @@ export class FolderVolumes {
     await occupyAll(names.map(stepOf))
   }
 
-  /** Prepares all volumes for a command of `program` on a state. No command may run. */
+  /** Prepares all volumes for a command of `program` on a state. No command may be running. */
   async enter(
     program: Declared,
     { version, space }: { version: number; space: string },
@@ -217,7 +217,7 @@ export class FolderVolumes {
       const isAbsent = !this.#inUse.includes(name) && !this.isMarkedKept(name)
       if (isAbsent) await this.#undoNewerContent(name, space, signal)
       const from = findOwnerState(directory)
-      // This snapshot would overwrite the volume as soon as the operator removed the mark.
+      // Delete a kept volume's snapshot of this state. It would overwrite the volume as soon as the operator removed the `kept` mark.
       if (this.isMarkedKept(name)) await noLinks.remove(directoryOf(directory, space))
       if (from === space || (isRoot(name) && !this.#inUse.includes(name))) continue
       if (isAbsent && from !== undefined && this.#isOfOtherState(directory, from, space)) continue
@@ -231,34 +231,40 @@ export class FolderVolumes {
     }
   }
 
-  /** Moves the files out of a volume or root that were written after a state which does not use it. They stay with their own state. */
+  /**
+   * Rolls back a volume or root that the state `space` does not use, if it has content from a newer state. The newer files are preserved
+   * with their own state.
+   */
   async #undoNewerContent(name: string, space: string, signal: AbortSignal): Promise<void> {
     const directory = this.directoryOf(name)
     const isAfterBackup = findLooseness(directory) === 'newer'
     const wanted = isAfterBackup ? 'none' : findStandIn(directory, space)
     if (wanted === undefined || isOccupant(directory, wanted)) return
     await this.settle(name)
-    // The backup has replaced the states of these snapshots, so none of them may stand in.
+    // The backup has replaced the states of these snapshots, so delete them. None of them may be used as a substitute.
     for (const each of isAfterBackup ? listSnapshots(directory) : [])
       if (findNextState([each], space) !== undefined && !mayHaveFiles(this.paths.state, each))
         await noLinks.remove(directoryOf(directory, each))
     await occupy(directory, { space: wanted }, signal)
   }
 
-  /** Whether the files of an unused volume must keep their `owner`, because that state lists them, or because they are a stand-in. */
+  /**
+   * Whether the files of an unused volume must stay with the state `owner`. They must if that state lists them as a part, or if they
+   * substitute for a missing snapshot.
+   */
   #isOfOtherState(directory: string, owner: string, space: string): boolean {
     const { state } = this.paths
     if (findNextState([owner], space) !== undefined || existsSync(partsFileOf(state, owner))) return true
     return !mayHaveFiles(state, owner) && findNextState(listSnapshots(directory), owner) !== undefined
   }
 
-  /** Copies in advance what an upgrade to `program` keeps of the running state `space`. @throws InstarError DiskFull */
+  /** Copies in advance the volumes of the running state `space` that an upgrade to `program` will snapshot. @throws InstarError DiskFull */
   async prepareSnapshots(program: Declared, space: string, signal: AbortSignal, openFiles?: OpenFiles): Promise<void> {
     await this.#settleUnused([program])
     for (const name of this.rolledBack(program)) {
       const directory = this.directoryOf(name)
       if (findOwnerState(directory) === undefined) await setOccupant(directory, { phase: 'at', space })
-      // A process sees the files of its root with other inode numbers.
+      // Pass no open files for a root file system, because processes see its files through an overlay, with different inode numbers.
       await prepareSnapshot(directory, this.isDurable, signal, isRoot(name) ? {} : { openFiles })
     }
   }
@@ -282,7 +288,10 @@ export class FolderVolumes {
     return this.#names().map(name => this.directoryOf(name))
   }
 
-  /** Lists the volumes that a rehearsal of these programs must copy, with the directories of both. Each copy lies on its own disk. */
+  /**
+   * Lists the volumes that a rehearsal of these programs must copy, each with its real directory and that of its copy. Each copy is on the
+   * same disk as its volume.
+   */
   async beginCopy(programs: readonly Declared[]): Promise<Array<{ name: string; real: string; copy: string }>> {
     await this.discardCopy()
     await this.#settleUnused(programs)
@@ -290,12 +299,12 @@ export class FolderVolumes {
     return Array.from(names, name => ({ name, real: this.#realOf(name), copy: this.copyDirectoryOf(name) }))
   }
 
-  /** Deletes the results of `beginCopy`. */
+  /** Deletes the rehearsal's copies of all volumes. */
   async discardCopy(): Promise<void> {
     for (const name of this.#names()) await noLinks.remove(dirname(this.copyDirectoryOf(name)))
   }
 
-  /** Sets aside the files that the volumes and roots have of a state which is out of use. */
+  /** Sets aside the files of an unused state in all volumes and roots. */
   async setAside(space: string, version: number, signal: AbortSignal): Promise<void> {
     for (const name of this.#names()) {
       const directory = this.directoryOf(name)
@@ -307,8 +316,8 @@ export class FolderVolumes {
   }
 
   /**
-   * Deletes each snapshot, or sets it aside, if the peer has done so with the data folder's snapshot of that state.
-   *
+   * Cleans up the snapshots of the volumes. Each is deleted or set aside, if the same has happened to the data folder's snapshot of that
+   * state.
    * @param named the states in the record, whose snapshots stay in any case
    */
   async tidy(
@@ -332,7 +341,7 @@ export class FolderVolumes {
         await noLinks.remove(directory)
   }
 
-  /** Makes a snapshot of the files of each unused root whose state is gone. Returns the directories of those roots. */
+  /** Turns the files of each unused root into a snapshot, if its state has been deleted. Returns the directories of those roots. */
   async #endRoots(): Promise<string[]> {
     const ended = []
     for (const name of this.#names().filter(each => isRoot(each) && !this.#inUse.includes(each))) {
@@ -347,13 +356,16 @@ export class FolderVolumes {
     return ended
   }
 
-  /** Some upgrades keep their state, which would then collect roots for ever. Returns the directories of all but each process's last one. */
+  /**
+   * Returns the directories of the current state's unused roots, except the newest one of each process. Some upgrades keep their state,
+   * which would otherwise accumulate roots forever.
+   */
   #outdatedRoots(): string[] {
     const space = findOccupant(this.paths.state)?.space
     const unused = this.roots().filter(
       name => !this.#inUse.includes(name) && findOwnerState(this.#realOf(name)) === space
     )
-    // Each mount changes the work folder.
+    // Each overlay mount modifies the work folder, so that folder's time is the root's last use.
     const usedMs = (name: string) => statSync(join(this.#realOf(name), 'work'), { throwIfNoEntry: false })?.mtimeMs ?? 0
     const isLater = (other: string, name: string) => isSameProcess(other, name) && usedMs(other) > usedMs(name)
     return unused
@@ -384,7 +396,7 @@ export class FolderVolumes {
       if (!this.#inUse.includes(name)) await this.settle(name)
   }
 
-  /** Gives a volume the folder that the operator has named, or else one inside the peer. */
+  /** Binds a volume to the folder that the operator has configured, or else to a folder inside the peer's directory. */
   protected async settle(name: string): Promise<void> {
     const [directory, values] = [this.#realOf(name), this.config()]
     this.#assertUsable(name)
@@ -404,7 +416,7 @@ export class FolderVolumes {
     if (flaw !== undefined) throw new InstarError('StateDamaged', `The volume ${name} cannot be used, because ${flaw}.`)
   }
 
-  /** Says why a volume cannot have the folder that `values` name, and what to do. */
+  /** Returns the reason why a volume cannot use the folder that `values` configure, with a remedy. Undefined if it can. */
   #flawOf(name: string, values: ConfigValues): string | undefined {
     const [folder, before] = [this.#wanted(name, values), this.#present(name)]
     if (values[prefix + name] !== undefined) {
@@ -468,7 +480,7 @@ function flawOfFolder(folder: string, taken: readonly string[]): string | undefi
   if (!isAbsolute(folder)) return `${folder} is a relative path: write one such as /srv/media`
   if (!existsSync(folder) || !statSync(folder).isDirectory())
     return `there is no folder ${folder}: create it, or mount its disk`
-  // A rollback of the outer folder would move the inner one, and a service could replace the inner one by a link.
+  // Refuse nested folders. A rollback of the outer folder would move the inner one, and a service could replace the inner one with a symbolic link.
   const other = taken.find(each => isInside(each, folder) || isInside(folder, each))
   if (other !== undefined) return `${folder} overlaps with ${other}: name a folder outside it`
   try {

@@ -1,5 +1,6 @@
-// Only root can give a file to another user. So the snapshots and backups of other peers cannot keep all owners, and the peer says so
-// beforehand (R26). This search never runs in the helper, which sees all foreign owners as one user of the containers.
+// Only root can change the owner of a file to another user. So a peer that is not root cannot preserve all owners in its snapshots and
+// backups, and warns about that in advance (R26). This search never runs in the helper process, to which all unmapped owners look like one
+// container user.
 
 import { lstatSync, readdirSync, type Stats } from 'node:fs'
 import { setImmediate as nextTurn } from 'node:timers/promises'
@@ -13,7 +14,7 @@ import { fromText, isReplaced, toBytes } from './scan-directory.js'
 
 const entriesPerTurn = 100
 
-/** Returns a warning for each folder of a program's state with an owner that a copy cannot keep. Ends early when `signal` aborts. */
+/** Returns a warning for each folder of a program's state with an owner that a copy cannot preserve. Ends early when `signal` aborts. */
 export async function findOwnerWarnings(
   { stateDirectory, volumes, program }: Pick<VolumesJob, 'stateDirectory' | 'volumes' | 'program'>,
   signal: AbortSignal
@@ -45,12 +46,12 @@ async function findEntry(top: string, isWanted: (stats: Stats) => boolean, signa
     if (count % entriesPerTurn === 0) await nextTurn()
     try {
       const stats = lstatSync(toBytes(path))
-      // A rollback leaves the top folder in its place.
+      // Skip the top folder, because a rollback never moves or copies it.
       if (path !== top && isWanted(stats)) return path
       for (const name of stats.isDirectory() ? noLinks.on(toBytes(path), each => readdirSync(each, 'latin1')) : [])
         if (path !== top || isOfService(name)) paths.push(`${path}/${name}`)
     } catch (error) {
-      // The running service has replaced the entry, or a container has closed its folder.
+      // The running service has replaced the entry, or a container has made its folder unreadable.
       if (!isReplaced(error) && errorCodeOf(error) !== 'EACCES') throw error
     }
   }

@@ -20,10 +20,10 @@ import { renameEntries } from './data-folder.js'
 import { entriesOf, listReservedNames } from './directories.js'
 import type { Owner } from './owners.js'
 
-/** A volume at one path of a container. */
+/** A volume that is mounted at one path of a container. */
 export interface MountedVolume {
   readonly folder: string
-  /** The peer's directory for that folder, which no container reaches. */
+  /** The peer's own directory for this volume, which no container can access. */
   readonly directory: string
   /** The root of the image, in its verified bundle. */
   readonly image: string
@@ -31,7 +31,7 @@ export interface MountedVolume {
   /** The container's user, unless that is root. */
   readonly user: Owner | undefined
   readonly isReadOnly: boolean
-  /** Whether the folder is one of the operator's. */
+  /** Whether the operator has bound the volume to a folder outside the peer's directory. */
   readonly isBound: boolean
   readonly fills: boolean
 }
@@ -39,7 +39,7 @@ export interface MountedVolume {
 /** The file in a volume's directory with the random id that names the temporary folders of {@link fillVolume}. */
 const fillingIdName = 'filling-id'
 
-/** Makes the layer with all entries of an image that do not belong to root. It gets its name only when it is complete. */
+/** Creates the overlay layer with all entries of an image that do not belong to root. It is renamed into place only when it is complete. */
 export async function makeOwnedLayer(image: string, layer: string): Promise<void> {
   if (existsSync(layer)) return
   if (fileHelper) return fileHelper.call('makeOwnedLayer', image, layer)
@@ -55,10 +55,11 @@ export async function makeOwnedLayer(image: string, layer: string): Promise<void
 }
 
 /**
- * Gives an empty volume the owner, the mode and the files of the image's folder, as Docker does. No container may use the volume.
+ * Populates an empty volume with the owner, the mode and the files of the image's folder, as Docker does. No container may be using the
+ * volume.
  *
- * The files first go into a temporary folder, which gets a second name once it is complete. Only the peer's record has these names, so no
- * file of the service can look like interrupted work (R26).
+ * The files first go into a temporary folder, which is renamed once it is complete. Both names contain a random id that only the peer
+ * knows, so no file of the service can look like an interrupted copy (R26).
  */
 export async function fillVolume(volume: MountedVolume): Promise<void> {
   if (fileHelper) return fileHelper.call('fillVolume', volume)
@@ -81,11 +82,11 @@ export async function fillVolume(volume: MountedVolume): Promise<void> {
     await noLinks.rename(unfinished, complete)
     await noLinks.sync(folder)
   }
-  // If the service has used a name meanwhile, the image's entry gets the suffix.
+  // If the service has created an entry with the same name meanwhile, the image's entry gets a `.stray` suffix.
   if (fills) await renameEntries(complete, folder, 'out', reserved)
   const { owner, mode } = accessOf(volume)
   if (owner !== undefined && !isReadOnly) lchownSync(folder, ...owner)
-  // Any other mode than that of a plain `mkdir` is the operator's choice (R26).
+  // Change a bound folder's mode only if it is the default 755. Any other mode is the operator's choice (R26).
   if (!isBound || (statSync(folder).mode & 0o7777) === 0o755)
     chmodSync(folder, isReadOnly ? 0o755 : isBound ? mode & ~0o002 : mode)
   if (fills) await noLinks.remove(complete).then(() => noLinks.sync(folder))
@@ -98,7 +99,7 @@ export function accessOf({ image, path, user }: MountedVolume): { owner: Owner |
   return { owner: user, mode: 0o755 }
 }
 
-/** The peer has validated this list when it built the root. So no path leads through a link. */
+/** Reads the list of an image's entries. The peer validated the list when it built the root, so no path leads through a symbolic link. */
 function entriesOfImage(image: string): Iterable<ImageEntry> {
   return imageEntriesOf(readFileSync(join(image, '../files', imageTreePath)))
 }

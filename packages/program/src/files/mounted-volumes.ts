@@ -5,7 +5,7 @@ import { isInside, type DataPaths } from '@instar/disk'
 import { dataFolderOf } from './binding.js'
 import type { FolderVolumes } from './folder-volumes.js'
 
-/** A program with the folders of its environment. */
+/** A program, together with the folders and volumes on which it runs. */
 export interface VolumesJob {
   readonly program: ProgramPlan
   readonly stateDirectory: string
@@ -31,7 +31,10 @@ export function foldersOfJob({
   return folders
 }
 
-/** Lists the mounts of those whole folders. Of several mounts of a volume, those come first whose image has files or an owner there. */
+/**
+ * Lists the container mounts of the folders that a job may change, except mounts of subpaths. If a volume has several mounts, those come
+ * first whose image has files or an owner at that path.
+ */
 export async function listMountedVolumes(job: VolumesJob, { root, images }: DataPaths) {
   const folders = foldersOfJob(job)
   const mounted = []

@@ -13,51 +13,54 @@ import { dataFolderOf, storeOf } from './binding.js'
 import { findDirectory, isClosed, reservedNames } from './directories.js'
 import { toBytes } from './scan-directory.js'
 
-/** A user and a group. */
+/** The user id and group id that own a file. */
 export type Owner = readonly [uid: number, gid: number]
 type Access = readonly [...Owner, mode: number, ...acls: Array<[name: string, hex: string]>]
-/** One line of a backup's list. The volume is empty for the data folder. */
+/** One line of a backup's list of owners. The volume's name is empty for the data folder. */
 type Listed = readonly [volume: string, space: string, path: string, ...Access]
 
 /**
- * Gives the entries of a folder to another owner, and flushes that.
- *
- * @param from selects the entries of one user. Default: of all others
- * @param mayOpen whether the folder's mode may change. That of a bound folder is the operator's choice (R26)
+ * Recursively changes the owner of a folder's entries, and syncs the change to disk.
+ * @param from changes only the entries of this user. Default: the entries of all users but the new owner
+ * @param mayOpen whether the folder's mode may change. The mode of a bound folder is the operator's choice (R26)
  */
 export async function giveFiles(folder: string, [uid, gid]: Owner, from?: number, mayOpen = false): Promise<void> {
   if (fileHelper) return fileHelper.call('giveFiles', folder, [uid, gid], from, mayOpen)
   const changed = await changeAccess(folder, ({ mode, ...found }, path) => {
     if (from === undefined ? found.uid === uid : found.uid !== from) return undefined
-    // The peer has made this folder for one user. Now the other users of a container must be able to enter it.
+    // The peer created this folder for a single user. Widen its mode, so that the other users of a container can enter it.
     return [uid, gid, path === '' && uid === 0 && mayOpen ? mode | 0o055 : mode]
   })
   if (changed > 0) await syncTree(folder)
 }
 
-/** Call it when a volume has got another folder. A rollback would otherwise give that folder the rights of the earlier one (R26). */
+/**
+ * Copies the permissions of a volume's folder to its snapshots. Call it after the volume is bound to another folder. Otherwise a rollback
+ * would give that folder the permissions of the earlier one (R26).
+ */
 export async function copyAccessToSnapshots(directory: string): Promise<void> {
   if (fileHelper) return fileHelper.call('copyAccessToSnapshots', directory)
   const [folder, files] = [dataFolderOf(directory), join(storeOf(directory), 'files')]
   for (const snapshot of noLinks.list(files).map(space => join(files, space))) {
     const { uid } = lstatSync(snapshot)
     await copyAccess(folder, snapshot, 'source')
-    // An earlier release may run as another user.
+    // Restore the snapshot's own user, because an earlier release may run as another user.
     await setOwner(Buffer.from(snapshot), uid, -1)
   }
 }
 
 /**
- * Moves the owners and ACLs of folders from Docker's ids `in` to those of a peer's containers, or `out` again. It needs root, and can be repeated
- * after an interruption. @throws if a process uses one
+ * Shifts the owners and ACLs of folders from Docker's ids to the subordinate ids of a peer's containers (`in`), or back (`out`). It needs
+ * root, and can be repeated after an interruption.
+ * @throws if a process uses one of the folders
  */
 export async function shiftOwners(
   folders: readonly string[],
   way: 'in' | 'out',
   [users, groups]: readonly [IdMap, IdMap]
 ): Promise<void> {
-  // The peer's own id can also be an id of Docker. So root moves in a pass of its own, and a mark says that the other ids are shifted.
-  // Each pass covers all folders, because they can share files through hard links.
+  // The peer's own id can also occur among Docker's ids. So root's id is shifted in a separate pass, and an attribute records that the
+  // other ids are done. Each pass covers all folders, because they can share files through hard links.
   const pass = async (folder: string, shift: (id: number, map: IdMap) => number): Promise<void> => {
     await changeAccess(folder, ({ uid, gid, mode }, path) => [
       shift(uid, users),
@@ -75,7 +78,8 @@ export async function shiftOwners(
     await assertUnused(folder)
     const last = lastShiftOf(Buffer.from(folder))
     if (last === way) repeated.add(folder)
-    // A restored folder has no mark, and neither has one above or below a shifted folder.
+    // Without the attribute, inspect the ids to detect an earlier shift. A restored folder lacks the attribute, and so does a parent or
+    // subfolder of a shifted folder.
     if (last === '' && way === 'in')
       await changeAccess(folder, ({ uid }) =>
         passes.out[1](uid, users) === uid ? undefined : void repeated.add(folder)
@@ -88,7 +92,7 @@ export async function shiftOwners(
   for (const folder of folders) await pass(folder, second)
 }
 
-/** Returns the ACLs of an entry with other ids. After a header of 4 bytes, each rule has a tag, the rights and an id, in 8 bytes. */
+/** Returns the ACLs of an entry with shifted ids. After a header of 4 bytes, each rule has 8 bytes: a tag, the permissions and an id. */
 function shiftAcls(path: Buffer, shift: (id: number, isUser: boolean) => number): Array<[string, string]> {
   const [userTag, groupTag] = [2, 8]
   return listAcls(path).map(([name, hex]) => {
@@ -109,7 +113,7 @@ const passes = {
   ]
 } as const satisfies Record<string, ReadonlyArray<(id: number, map: IdMap) => number>>
 
-/** Whether the owners of a folder are already those of a peer's containers. */
+/** Whether the owners of a folder have already been shifted to the subordinate ids of a peer's containers. */
 export function isShifted(folder: string): boolean {
   if (!existsSync(folder)) return false
   return isSubordinateId(lstatSync(folder).uid) || (!isClosed(folder) && lastShiftOf(Buffer.from(folder)) === 'in')
@@ -119,10 +123,10 @@ function lastShiftOf(folder: Buffer): string {
   return Buffer.from(extendedAttributesOf(folder).get(shiftMark) ?? '', 'hex').toString()
 }
 
-/** Lists the owners, modes and ACLs in the copy for a backup, and then opens all its files to the peer's user, who packs them. */
+/** Records the owners, modes and ACLs of a backup's copy in a list. Then makes all its files readable for the peer's user, who archives them. */
 export async function moveOwnersToList(copy: DataPaths): Promise<void> {
   if (fileHelper) return fileHelper.call('moveOwnersToList', copy)
-  // Without its helper, an ordinary user has copied only its own files.
+  // Without the helper process, an ordinary user has copied only its own files, so there are no owners to record.
   if (process.geteuid?.() !== 0) return
   for (const volume of ['', ...noLinks.list(copy.volumes)]) {
     const files = join(directoryIn(copy, volume), 'files')
@@ -131,7 +135,7 @@ export async function moveOwnersToList(copy: DataPaths): Promise<void> {
         join(files, space),
         (found, path) => {
           const { uid, gid, mode } = found
-          // With the bit setuid, the copy would run as another user than its original.
+          // Clear setuid and setgid, because the copy gets another owner, and would run as that user.
           const opened = found.isDirectory() ? mode | 0o700 : (mode | 0o400) & ~0o6000
           // The archive has the ACLs too, but with the subordinate ids of this machine.
           const acls = listAcls(below(join(files, space), path))
@@ -168,7 +172,10 @@ function directoryIn({ state, volumes }: DataPaths, volume: string): string {
   return volume === '' ? state : join(volumes, volume)
 }
 
-/** Visits each entry once, also if it has several names, and stays on one file system. Returns the number of changed entries. */
+/**
+ * Applies `change` to the owner and mode of each entry below a folder. Visits a hard-linked file only once, and stays on one file system.
+ * Returns the number of changed entries.
+ */
 async function changeAccess(
   folder: string,
   change: (found: Stats, path: string) => Access | undefined,
@@ -194,11 +201,11 @@ function setAccess(path: Buffer, [uid, gid, mode, ...acls]: Access): boolean {
   try {
     noLinks.at(path, entry => lchownSync(entry, uid, gid))
     setExtendedAttributes(path, acls)
-    // A new owner clears the bits setuid and setgid.
+    // Set the mode last, because a change of owner clears the setuid and setgid bits.
     if (lstatSync(path).mode !== mode) noLinks.on(path, pinned => chmodSync(pinned, mode))
     return true
   } catch (error) {
-    // The entry belongs to a stranger, has no mode of its own, or was deleted by the operator.
+    // The entry belongs to a user outside the containers, is a symbolic link without a mode, or was deleted by the operator.
     if (['EPERM', 'EINVAL', 'ELOOP', 'ENOENT'].includes(errorCodeOf(error))) return false
     throw error
   }

@@ -1,6 +1,7 @@
-// A process with an image writes into a *root*: a hidden folder volume that lies over the image's files. Snapshots, rollbacks, rehearsals and
-// backups treat it like any volume. Its name depends on the image, so a new image starts with an empty root, and the old root stays with
-// the old state. The files that a compose file publishes count as part of the image. Otherwise an earlier write could hide their change.
+// A process with an image writes into a *root*: a hidden folder volume that is the writable overlay layer above the image's files.
+// Snapshots, rollbacks, rehearsals and backups treat it like any volume. Its name depends on the image, so a new image starts with an empty
+// root, and the old root stays with the old state. The files that a compose file publishes count as part of the image. Otherwise an earlier
+// write could hide a new version of such a file.
 
 import { execFile } from 'node:child_process'
 import { createHash, randomBytes } from 'node:crypto'
@@ -17,12 +18,15 @@ export type WithImages = Pick<ProgramPlan, 'name'> &
 
 type WithImage = Pick<ProcessPlan, 'image'> & { readonly bundle?: string }
 
-/** Whether a volume is a root. The name of a declared volume begins with a letter. */
+/** Whether a volume is the root file system of an image. Such names begin with an underscore, and those of declared volumes with a letter. */
 export function isRoot(name: string): boolean {
   return name.startsWith('_')
 }
 
-/** Returns the name of the root of a process, if it has an image. A process with the files of the main process shares its root. */
+/**
+ * Returns the name of the volume for a process's root file system, if the process has an image. A process that uses the main process's
+ * files shares its root.
+ */
 export function rootNameOf(
   program: WithImages,
   { name, image, bundle = '' }: WithImage & Pick<ProcessPlan, 'name'>
@@ -45,15 +49,15 @@ export function rootNamesOf(program: WithImages = {}): string[] {
   return all.flatMap(([name, process]) => rootNameOf(program, { ...process, name }) ?? [])
 }
 
-/** Whether an entry is the mark with which a root hides a deleted file of its image. */
+/** Whether an entry is an overlay whiteout, which marks a file of the image as deleted. */
 export function isWhiteout(stats: Stats): boolean {
   return stats.isCharacterDevice() && stats.rdev === 0
 }
 
-/** Creates such a mark, which needs no privileges. Node has no function for it. */
+/** Creates an overlay whiteout with `mknod`, because Node has no function for it. This needs no privileges. */
 export function makeWhiteout(path: Buffer): Promise<void> {
   return noLinks.at(path, async entry => {
-    // The real name may not be valid in a command line.
+    // Use a temporary name, because the real name may not be valid in a command line.
     const [cwd, name] = [dirname(entry.toString()), `.whiteout${randomBytes(8).toString('hex')}`]
     await promisify(execFile)('mknod', [name, 'c', '0', '0'], { cwd }).catch((cause: unknown) => {
       const code = String(cause).includes('No space left') ? 'ENOSPC' : 'EPERM'
@@ -63,11 +67,11 @@ export function makeWhiteout(path: Buffer): Promise<void> {
   })
 }
 
-/** Programs expect to lose these files. */
+/** Matches folders for temporary files, caches and logs, which programs expect to lose. */
 const passing = /^(\/var)?\/(tmp|run|cache|log)$|\/(\.cache|__pycache__)$/
 const entriesMax = 10_000
 
-/** Lists the files with content that a program has written into a root, largest first. Of a very large root, it lists only a part. */
+/** Lists the non-empty files that a program has written into a root file system, largest first. For a very large root, the list is incomplete. */
 export async function writtenFilesIn(root: string): Promise<Array<{ path: string; bytes: number }>> {
   if (fileHelper) return fileHelper.call('writtenFilesIn', root)
   const files = []

@@ -1,14 +1,14 @@
-// Lists a directory again and again while its service runs, and gives each entry a *mark* that changes whenever the entry does.
+// Scans a directory repeatedly while its service runs, and gives each entry a *mark* that changes whenever the entry does.
 //
 // An entry counts as unchanged if its inode, size and change time (ctime) are the same. No process can set the change time. Four things can
 // still hide a write, and each has a defence:
-// - Linux updates the time only at the first write to a page of an `mmap`. So the copy flushes an open file before reading it. The flush makes
-//   the next write a first write again.
+// - Linux updates the time only at the first write to a page of an `mmap`. So the copy flushes an open file before reading it. The flush
+//   makes the next write a first write again.
 // - That works only on some file systems. On all others, every file is `unsure`.
 // - The time is coarse. So an entry that has only just changed is `unsure`.
 // - A long write sets the time only at its start. So a recently changed file is `unsure`, unless the service has closed it.
 //
-// The service can replace any entry by a link at any time. So all that a scan learns comes through `noLinks`.
+// The service can replace any entry by a link at any time. So a scan reads everything through `noLinks`.
 //
 // Paths are strings with one character per byte here, because file names need not be valid UTF-8.
 
@@ -23,21 +23,24 @@ import { isWhiteout } from './roots.js'
 /** Returns the inode numbers of all files that the service has open or mapped for writing, or undefined if they are unknown. */
 export type OpenFiles = () => Promise<ReadonlySet<number> | undefined>
 
-/** One entry, as it was before anything has read its contents. */
+/** One entry of a scanned directory, with its metadata from before its contents were read. */
 export interface Entry {
-  /** It begins with a slash, which stands for the scanned directory. */
+  /** The path relative to the scanned directory, with a leading slash. */
   readonly path: string
   readonly stats: Stats
-  /** The first letter is the kind: directory, file, link, whiteout, hard link, or `x` for any other. */
+  /**
+   * A summary of the metadata that changes whenever the entry does. Its first letter is the kind: directory, file, link, whiteout, hard
+   * link, or `x` for any other.
+   */
   readonly mark: string
-  /** False if the service surely could not write to the file. */
+  /** False if the service certainly did not have the file open for writing. */
   readonly mayBeOpen?: boolean
-  /** Whether each later change gives the file another mark, also after the service has started again. */
+  /** Whether every later change will give the file a different mark, even after the service has restarted. */
   readonly isFinal?: boolean
 }
 
 interface Scanned extends Entry {
-  /** The whole path. It is set only if the entry stays valid for as long as `stats` do. */
+  /** The absolute path. It is set only if the next scan may reuse this entry while its `stats` are unchanged. */
   readonly source: string | Buffer | undefined
   /** The paths of a directory's entries. */
   children?: readonly string[]
@@ -45,19 +48,19 @@ interface Scanned extends Entry {
 
 interface ScanInit {
   readonly from: string
-  /** The names to skip at the top. Default: those of an operator's folder. */
+  /** The top-level names to skip. Default: the names that Instar reserves in an operator's folder. */
   readonly reserved?: readonly string[] | undefined
   readonly isLive: boolean
   readonly openFiles: OpenFiles | undefined
-  /** If it is set, the scan gives the kind `x` to sockets, pipes, and the folders that it cannot or need not enter. */
+  /** Selects the folders to enter. If it is set, the scan gives the kind `x` to sockets, pipes, and the folders that it cannot or need not enter. */
   readonly enters?: (path: string) => boolean
   /** Runs after each part of the work. */
   readonly rest: () => Promise<void>
-  /** Gets the error of one entry. If it returns, the scan goes on without that entry. */
+  /** Receives the error of one entry. If it does not throw, the scan continues without that entry. */
   readonly onError: (error: unknown) => void
 }
 
-/** What one scan knows. */
+/** The working state of one scan. */
 interface Round {
   readonly isLast: boolean
   readonly begunMs: number
@@ -65,11 +68,11 @@ interface Round {
   readonly open: ReadonlySet<number> | undefined
   readonly root: Stats
   readonly found: Map<string, Scanned>
-  /** The first path of each file with several. */
+  /** For each file with several hard links, the first path at which the scan found it. */
   readonly firstNames: Map<string, string>
 }
 
-/** The mark of a file that may change without getting another mark. */
+/** The mark of a file whose changes the scan may miss, so that it must always be treated as changed. */
 export const unsure = 'f'
 /** The clock of file times ticks every 10 ms at the slowest, but a busy virtual machine can miss some ticks. */
 const coarseMs = 100
@@ -78,12 +81,15 @@ const recentMs = 10_000
 const tracksMappedWrites = new Set([0xef53, 0x58465342, 0x9123683e])
 const entriesPerRest = 500
 
-/** Callers wait for the last scan. So it makes only one system call for an unchanged entry, and synchronous calls, which are much faster. */
+/**
+ * Scans a directory for changes. Calls are paused during the last scan, so speed matters. The scan makes only one system call for an
+ * unchanged entry, and uses the much faster synchronous calls.
+ */
 export class DirectoryScan {
   readonly #init: ScanInit
   #last = new Map<string, Scanned>()
   #steps = 0
-  /** Whether the last scan was on a local file system whose times show all changes. */
+  /** Whether the last scan was on a local file system whose timestamps reflect all changes. */
   hasGoodTimes = false
   /** The files that were open for writing at the last scan, if they are known. */
   open: ReadonlySet<number> | undefined
@@ -97,7 +103,7 @@ export class DirectoryScan {
     const { from, openFiles, onError } = this.#init
     const hasGoodTimes = tracksMappedWrites.has((await statfs(toBytes(from))).type)
     this.hasGoodTimes = hasGoodTimes
-    // A write that has begun before this time either has ended, or its file is among the open ones.
+    // Take the time before listing the open files. A write that began earlier has then either ended, or its file is in that list.
     const begunMs = Date.now()
     const open = (this.open = isLast ? undefined : await openFiles?.())
     const root = statSync(toBytes(from))
@@ -143,7 +149,7 @@ export class DirectoryScan {
     })
   }
 
-  /** Returns undefined for a socket or a pipe. */
+  /** Reads the metadata of one entry, and computes its mark. Returns undefined for a socket or a pipe. */
   #describe(round: Round, path: string, pinned: Buffer): Scanned | undefined {
     const { from, isLive, enters } = this.#init
     const stats = lstatSync(pinned)
@@ -169,13 +175,13 @@ export class DirectoryScan {
     const inode = `${dev} ${ino} ${size} ${ctimeMs}`
     const first = round.firstNames.get(inode)
     if (first !== undefined) return entry(`h${first}`, false)
-    // Larger inode numbers are rounded, so different files could seem to be one.
+    // Skip inode numbers above 2^53. JavaScript rounds them, so different files could look like the same file.
     if (nlink > 1 && Number.isSafeInteger(ino)) round.firstNames.set(inode, path)
     return entry(isWhiteout(stats) ? 'w' : isSure || !isLive ? `f${inode}` : unsure, isSure && nlink === 1)
   }
 }
 
-/** Lists all entries below a folder, with any name. By default, it rejects if it cannot read one. */
+/** Lists all entries below a folder, including those with reserved names. By default, it rejects if it cannot read an entry. */
 export function scanOnce(
   folder: string,
   rest: ScanInit['rest'],
@@ -188,12 +194,12 @@ export function scanOnce(
   return new DirectoryScan({ ...init, ...options }).next(true)
 }
 
-/** Converts a path with one character per byte. */
+/** Converts a path with one character per byte to a buffer for the file system. */
 export function toBytes(path: string): Buffer {
   return Buffer.from(path, 'latin1')
 }
 
-/** Gives a path one character per byte. */
+/** Converts an ordinary path to a string with one character per byte of its UTF-8 encoding. */
 export function fromText(path: string): string {
   return Buffer.from(path).toString('latin1')
 }
@@ -203,12 +209,12 @@ export function isReplaced(error: unknown): boolean {
   return ['ENOENT', 'ENOTDIR', 'EISDIR', 'EINVAL', 'ELOOP'].includes(errorCodeOf(error))
 }
 
-/** A string takes less memory than a buffer, but Node encodes it as UTF-8. */
+/** Returns an ASCII path as a string, which takes less memory. Any other path must be a buffer, because Node would encode a string as UTF-8. */
 function toArgument(path: string): string | Buffer {
   return /[\x80-\xff]/.test(path) ? toBytes(path) : path
 }
 
-/** Whether each further change of an entry will give it another change time. */
+/** Whether every further change of an entry is certain to give it a different change time (ctime). */
 function isSettled(stats: Stats, { begunMs, open }: Round): boolean {
   const ageMs = begunMs - stats.ctimeMs
   if (ageMs >= recentMs || stats.ctimeMs - Date.now() >= recentMs) return true
@@ -217,12 +223,15 @@ function isSettled(stats: Stats, { begunMs, open }: Round): boolean {
   return !stats.isFile() || open?.has(stats.ino) === false
 }
 
-/** This look may follow a link in a parent. That does no harm, because it can only confirm what an earlier scan has found. */
+/**
+ * Returns the entry of the last scan if its metadata is unchanged. The check may follow a symbolic link in a parent folder. That is
+ * harmless, because it can only confirm what an earlier scan has found.
+ */
 function ifUnchanged(entry: Scanned | undefined): Scanned | undefined {
   try {
     return entry?.source !== undefined && isSame(lstatSync(entry.source), entry.stats) ? entry : undefined
   } catch {
-    // The next look reports the error.
+    // Treat the entry as changed. The scan then reads it again, and reports the error.
     return undefined
   }
 }

@@ -1,10 +1,10 @@
 // A snapshot shares its unchanged files with the newest earlier one, its *base*, through hard links (decision 36). Only snapshots share
 // files, and a shared file never changes.
 //
-// The operator may change data that is set aside, so a later snapshot shares no file with it (R26). The exception is a disk without room for
-// another copy, which must not block a repair.
+// The operator may change data that is set aside, so a later snapshot shares no file with it (R26). The exception is a disk without space
+// for another copy, which must not block a repair.
 //
-// The peer remembers a fingerprint of each path with its mark (scan-directory.ts), so it need not read an unchanged file. A power loss can
+// The peer caches a fingerprint of each path with its mark (scan-directory.ts), so it need not read an unchanged file. A power loss can
 // change a file and keep its mark. So the fingerprints survive only a clean stop, and without them the peer compares contents.
 
 import { hash } from 'node:crypto'
@@ -18,23 +18,23 @@ import { hasSameContent } from './compare-folders.js'
 import { partsFolder } from './directories.js'
 import { fromText, toBytes, type Entry } from './scan-directory.js'
 
-/** A plain copy of a smaller folder takes only a moment. */
+/** A folder above either threshold counts as large. A plain copy of a smaller folder takes only a moment. */
 export const large = { entries: 2000, bytes: 64 * 1024 * 1024 }
 
-/** The modification time of a state that a rollback has left. */
+/** The artificial modification time that marks the folder of a state which a rollback has abandoned. */
 const leftAtMs = 1000
 
-/** The fingerprints for each state directory. The first one stands for the snapshot that they describe. */
+/** The cached file fingerprints for each state directory. The first number identifies the snapshot that they describe. */
 const remembered = new Map<string, Float64Array>()
 
-/** Returns a number that stays the same for as long as a file does. */
+/** Returns a hash of a file's path and metadata, which stays the same until the file changes. */
 export function fingerprintOf({ path, mark }: Pick<Entry, 'path' | 'mark'>): number {
   return Number.parseInt(hash('sha256', mark + path).slice(0, 13), 16)
 }
 
 /** A snapshot with which the files of the data folder are compared. */
 export class SnapshotBase {
-  /** Its path, with one character per byte. */
+  /** The snapshot's path, with one character per byte. */
   readonly path: string
   readonly #known: ReadonlySet<number>
   readonly #all: readonly string[]
@@ -48,13 +48,13 @@ export class SnapshotBase {
     this.#aside = sharesAside ? [] : aside
   }
 
-  /** Returns the newest snapshot, unless there is none. */
+  /** Returns the newest snapshot, or undefined if there is none. */
   static find(directory: string): SnapshotBase | undefined {
     const [newest] = snapshotsOf(directory)
     return newest === undefined ? undefined : new SnapshotBase(directory, newest)
   }
 
-  /** Returns the newest data that is set aside, unless there is none. It may have changed, so no fingerprint counts for it. */
+  /** Returns the newest set-aside data, or undefined if there is none. The operator may have changed it, so its fingerprints are not used. */
   static findAside(directory: string): SnapshotBase | undefined {
     const [newest] = listAside(directory)
     return newest === undefined ? undefined : new SnapshotBase(directory, newest, true)
@@ -64,12 +64,12 @@ export class SnapshotBase {
     return this.#known.size > 1
   }
 
-  /** Whether the fingerprint of a file proves that it equals `kept`, which the snapshot has at its path. */
+  /** Whether the fingerprint of a file proves that it equals `kept`, the snapshot's file at the same path. */
   knows(fingerprint: number, stats: Stats, kept: Stats): boolean {
     return this.#known.has(fingerprint) && looksEqual(stats, kept)
   }
 
-  /** Finds that out by reading both files. @param rest runs after each part of the work */
+  /** Whether a file equals the snapshot's file at the same path. It reads both files. @param rest runs after each part of the work */
   async equals({ path, stats }: Entry, source: Buffer, kept: Stats, rest: () => Promise<void>): Promise<boolean> {
     if (!looksEqual(stats, kept) || stats.uid !== kept.uid || stats.gid !== kept.gid) return false
     const target = toBytes(this.path + path)
@@ -77,7 +77,10 @@ export class SnapshotBase {
     return noLinks.on(source, one => noLinks.on(target, other => hasSameContent(one, other, rest)))
   }
 
-  /** Whether a file has more names than the snapshots explain. A rollback keeps hard links to other folders, which can change the file. */
+  /**
+   * Whether a file has more hard links than the snapshots explain. A rollback preserves hard links to other folders, through which the file
+   * can change.
+   */
   hasOtherNames({ path, stats }: Entry, kept: Stats): boolean {
     return kept.nlink > stats.nlink * countHolders(this.#all, path, kept)
   }
@@ -94,23 +97,26 @@ function countHolders(folders: readonly string[], path: string, { ino }: Stats):
     .length
 }
 
-/** Notes which files of the data folder a snapshot has. */
+/** Caches the fingerprints of the data folder's files that a snapshot also has. */
 export function remember(directory: string, snapshot: string, fingerprints: Iterable<number>): void {
   for (const each of remembered.keys()) if (!existsSync(each)) remembered.delete(each)
   remembered.set(directory, new Float64Array([identityOf(snapshot), ...fingerprints]))
 }
 
-/** Marks a folder with files that were in the data folder. Another process may still write to them, so they are never shared. */
+/** Marks a folder whose files were moved out of the data folder. Another process may still write to them, so no snapshot may share them. */
 export function excludeAsBase(folder: string): Promise<void> {
   return noLinks.on(folder, pinned => utimes(pinned, 0, 0))
 }
 
-/** Marks a state that a rollback has left. It counts as set aside at once, because the next snapshot can come before its move. */
+/**
+ * Marks the folder of a state that a rollback has abandoned. It counts as set aside immediately, because the next snapshot may be taken
+ * before the folder is moved.
+ */
 export function markAsLeft(folder: string): Promise<void> {
   return noLinks.on(folder, pinned => utimes(pinned, 0, leftAtMs / 1000))
 }
 
-/** Stores the fingerprints for the next start. No service may run any more. */
+/** Saves the fingerprints to disk for the next start of the peer. The service must have stopped. */
 export async function saveFingerprints(directory: string): Promise<void> {
   if (fileHelper) return fileHelper.call('saveFingerprints', directory)
   const bytes = new Uint8Array(remembered.get(directory)?.buffer ?? new ArrayBuffer(0))
@@ -124,21 +130,24 @@ export async function loadFingerprints(directory: string): Promise<void> {
   if (!existsSync(path)) return
   if (fileHelper) return fileHelper.call('loadFingerprints', directory)
   const found = lstatSync(path)
-  // A host could have made any entry with this name.
+  // Validate the entry first, because a host could have created anything under this name.
   if (found.isFile() && found.size % 8 === 0 && found.size < 2 ** 26)
     remembered.set(directory, new Float64Array(new Uint8Array(noLinks.on(path, file => readFileSync(file))).buffer))
   await noLinks.remove(path)
   await noLinks.sync(directory)
 }
 
-/** Deletes a snapshot that no state needs. The newest one stays as the folder `base`, if the disk has room. */
+/**
+ * Deletes a snapshot that no state needs. If the disk has space, the newest snapshot is instead renamed to `base`, so that the next one can
+ * share its files.
+ */
 export async function deleteSnapshot(directory: string, snapshot: string): Promise<void> {
   if (snapshotsOf(directory)[0] !== snapshot || !(await hasRoom(directory))) return noLinks.remove(snapshot)
   await noLinks.remove(baseOf(directory))
   await noLinks.rename(snapshot, baseOf(directory))
 }
 
-/** Deletes the folder `base` if a newer snapshot exists, if the disk has no room, or if it is not wanted. */
+/** Deletes the folder `base` if a newer snapshot exists, if the disk is short of space, or if it is not wanted. */
 export async function maybeDeleteBase(directory: string, isWanted = true): Promise<void> {
   const base = baseOf(directory)
   if (!isWanted || snapshotsOf(directory)[0] !== base || !(await hasRoom(directory))) await noLinks.remove(base)
@@ -167,10 +176,10 @@ function baseOf(directory: string): string {
   return join(storeOf(directory), 'base')
 }
 
-/** Lists the complete snapshots that only the peer uses. Those that have most recently matched the data come first. */
+/** Lists the complete snapshots that only the peer uses. The one that matched the data folder most recently comes first. */
 function snapshotsOf(directory: string): string[] {
   const found = listCopies(directory).filter(each => !each.isAside)
-  // Only a rename changes a snapshot, and that leaves its modification time alone.
+  // The modification time gives this order, because a finished snapshot is only ever renamed, which does not change that time.
   return found.sort((a, b) => b.stats.mtimeMs - a.stats.mtimeMs).map(each => each.path)
 }
 
@@ -200,7 +209,7 @@ function identityOf(snapshot: string): number {
 }
 
 function looksEqual(stats: Stats, kept: Stats): boolean {
-  // Larger inode numbers are rounded, so different files could seem to be one.
+  // Reject inode numbers above 2^53. JavaScript rounds them, so different files could look like the same file.
   if (!stats.isFile() || !Number.isSafeInteger(kept.ino) || (stats.ino === kept.ino && stats.dev === kept.dev))
     return false
   return stats.mode === kept.mode && stats.size === kept.size && Math.abs(stats.mtimeMs - kept.mtimeMs) <= 0.002

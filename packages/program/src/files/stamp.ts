@@ -1,6 +1,6 @@
 // Stamps show whether the data is as the peer left it. No file of the service is read for that.
 //
-// A stamp is a number that grows. The peer writes it to three places, in this order:
+// A stamp is a counter. The peer writes it to three places, in this order:
 //
 // 1. the claim in an adopted folder. An older copy of that folder brings an older number back.
 // 2. the record `stamp/last`, which also describes the data folder.
@@ -16,9 +16,12 @@ import { fileHelper, noLinks, replaceFile, writeSynced } from '@instar/disk'
 import { isClosed, isOfService } from './directories.js'
 import { claimName, dataFolderOf, findBinding, storeOf } from './binding.js'
 
-/** What the peer sees of its data folder. */
+/** What the peer observes about its data folder, without reading the service's files. */
 interface Sight {
-  /** Tells this folder from another one at the same path. A stamp has it only while the service may run, and so may empty the folder. */
+  /**
+   * Distinguishes this folder from another one at the same path. A stamp records it only while the service may be running, because the
+   * service may then empty the folder.
+   */
   readonly identity?: string | undefined
   readonly hasFiles: boolean
 }
@@ -33,13 +36,16 @@ export function findStamp(stateDirectory: string): Stamp | undefined {
   return Number.isSafeInteger(stamp?.count) ? stamp : undefined
 }
 
-/** Records the present data as the right data. @param service whether the service can change its folder before the next stamp */
+/**
+ * Writes a new stamp, which records the current data folder as the valid one.
+ * @param service whether the service can change its folder before the next stamp
+ */
 export async function writeStamp(stateDirectory: string, service: 'running' | 'stopped'): Promise<void> {
   const [folder, data] = [join(stateDirectory, 'stamp'), dataFolderOf(stateDirectory)]
   const count = (findStamp(stateDirectory)?.count ?? 0) + 1
   const { identity, hasFiles } = sightOf(data)
   if (isAdopted(stateDirectory)) await writeClaim(data, await realpath(stateDirectory), count)
-  // The store is missing if the operator has accepted a new disk.
+  // Recreate the snapshot store, which is missing if the operator has accepted a new disk.
   for (const each of [folder, storeOf(stateDirectory)]) await noLinks.makeFolder(each)
   const stamp: Stamp = { count, hasFiles, identity: service === 'running' ? identity : undefined }
   await noLinks.at(join(folder, 'last'), file => replaceFile(file.toString(), JSON.stringify(stamp), 0o600))
@@ -49,7 +55,7 @@ export async function writeStamp(stateDirectory: string, service: 'running' | 's
   await noLinks.sync(folder)
 }
 
-/** Forgets all stamps, because the peer gets other data. */
+/** Deletes all stamps. Call it when the peer's data is replaced. */
 export function removeStamps(stateDirectory: string): Promise<void> {
   return noLinks.remove(join(stateDirectory, 'stamp'))
 }
@@ -71,9 +77,8 @@ export function assertNotMixed(stateDirectory: string): void {
 }
 
 /**
- * Returns a sentence for the operator if the service must not run on the data folder.
- *
- * @param isInUse whether the service has had this very folder since the last stamp
+ * Returns a message for the operator if the service must not run on the data folder, such as when its disk is not mounted.
+ * @param isInUse whether the service has been using this same folder since the last stamp
  */
 export function dataFolderProblem(stateDirectory: string, isInUse = false): string | undefined {
   const [stamp, data] = [findStamp(stateDirectory), dataFolderOf(stateDirectory)]
@@ -90,19 +95,22 @@ export function dataFolderProblem(stateDirectory: string, isInUse = false): stri
   return `The data folder ${data} is ${claim.count < stamp.count ? 'older' : 'newer'} than the peer's directory: put back the one that a copy has replaced. ${accept}`
 }
 
-/** Returns the state directory and the stamp that an adopted folder names. */
+/** Reads the claim file of an adopted folder, which names the state directory that uses the folder, and its last stamp. */
 export function findClaim(folder: string): { readonly owner: string; readonly count?: number } | undefined {
   const [owner, count = ''] = noLinks.text(join(folder, claimName))?.split('\n') ?? []
   if (owner === undefined) return undefined
   return /^\d+$/.test(count) ? { owner, count: Number(count) } : { owner }
 }
 
-/** Overwrites the claim in place, because a temporary file would look like a file of the service. */
+/**
+ * Writes the file that records which peer uses an adopted folder. It is overwritten in place, because a temporary file would look like a
+ * file of the service.
+ */
 export async function writeClaim(folder: string, owner: string, count: number): Promise<void> {
   if (fileHelper) return fileHelper.call('writeClaim', folder, owner, count)
   const bytes = Buffer.from(`${owner}\n${count}\n`)
   const path = join(folder, claimName)
-  // The service may have put a link, a pipe or a folder there.
+  // Recreate the file unless it is a regular one. The service may have put a link, a pipe or a folder there.
   if (noLinks.text(path) === undefined) {
     await noLinks.remove(path)
     await noLinks.at(path, name => writeFile(name, bytes, { flag: 'wx' }))
@@ -121,7 +129,7 @@ export function identityOf({ ino, birthtimeMs }: Stats): string {
 function sightOf(folder: string): Sight {
   const found = statSync(folder, { throwIfNoEntry: false })
   if (found?.isDirectory() !== true) return { hasFiles: false }
-  // A container closes a folder when it puts its data there.
+  // Assume that an unreadable folder has files, because a container restricts a folder's permissions when it stores its data there.
   if (isClosed(folder)) return { identity: identityOf(found), hasFiles: true }
   const entries = noLinks.on(folder, pinned => opendirSync(pinned))
   try {

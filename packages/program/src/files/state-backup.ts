@@ -63,7 +63,7 @@ export async function beginStateBackup(
 /** Checks that no process uses a state, and that a restore would not mix files in an adopted folder. @throws InstarError BadInput */
 export async function assertReplaceable(directory: string, folder: BackedUpFolder | undefined): Promise<void> {
   try {
-    // A backup tool or a file manager may have mounted the peer's own folders, and must not block their restore.
+    // Check only for open files here. A backup tool or a file manager may have mounted the peer's own folders, and must not block their restore.
     await assertNoOpenFiles(resolve(directory))
     if (folder?.isAdopted !== true) return
     await assertUnused(folder.path, 'writers')
@@ -89,7 +89,7 @@ export async function fillDataFolder(directory: string, folder: BackedUpFolder, 
   if (folder.isAdopted) {
     await mkdir(folder.path, { recursive: true, mode: 0o700 })
     const path = await realpath(folder.path)
-    // A volume gets no claim, because its program may publish all files in it.
+    // Write no claim file into a volume, because its program may publish all files in it.
     if (folder.volume === undefined) await claim(path, await realpath(directory))
     await bindRestored(directory, path, signal)
   }

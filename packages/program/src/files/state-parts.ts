@@ -1,5 +1,5 @@
-// A program's state has several parts: the data folder, each folder volume that is rolled back, and the rows of each own database. Each part
-// follows the data folder by itself, and a part without a snapshot keeps its present content. So a deleted snapshot would mix two versions.
+// A program's state has several parts: the data folder, each folder volume that is rolled back, and the rows of each own database. Each
+// part is rolled back separately, and a part without a snapshot keeps its present content. So a deleted snapshot would mix two versions.
 //
 // To prevent that, the peer lists the parts of a state when that state goes out of use. It verifies the list before it moves anything back.
 // A state of Instar 0.2.0 gets its list at the next start of the program.
@@ -22,7 +22,7 @@ export interface PartPaths {
   readonly isMarkedKept?: (volume: string) => boolean
 }
 
-/** The size of each part. That of a folder is the number of its entries at the top, because a rollback cannot wait for a deep scan. */
+/** The size of each part of a state. A folder's size is its number of top-level entries, because a rollback cannot wait for a deep scan. */
 interface Parts {
   readonly data: number
   readonly folders: Readonly<Record<string, number>>
@@ -31,9 +31,9 @@ interface Parts {
 }
 
 /**
- * Lists the parts of the states that are out of use. Call it after all parts have entered a state, and before a command runs on that state.
- *
- * @param left the state that has just got its snapshots. Without it, the function never fails, so that a program can start on a full disk
+ * Writes a list of parts for each state that is out of use. Call it after all parts have moved to a state, and before a command runs on
+ * that state.
+ * @param left the state whose snapshots were just taken. Without it, the function never fails, so that a program can start on a full disk
  * @throws InstarError DiskFull, StateDamaged
  */
 export async function recordParts(paths: PartPaths, left?: string): Promise<void> {
@@ -50,7 +50,7 @@ export async function recordParts(paths: PartPaths, left?: string): Promise<void
       await Promise.all(writes)
     }
   } catch (thrown) {
-    // The next start lists the parts.
+    // On an ordinary start, ignore the error. The next start writes the missing lists.
     if (left !== undefined) throw stateError(thrown, state)
   }
 }

@@ -1,5 +1,5 @@
-// Returns to a snapshot that shares files with others. Such files must never enter the data folder. So equal entries stay where they are,
-// and the others change places. The snapshot's folder then holds the state that was in the data folder.
+// Restores a snapshot that shares hard-linked files with other snapshots. Such files must never enter the data folder. So equal entries
+// stay where they are, and only the others are swapped. The snapshot's folder then holds the state that was in the data folder.
 //
 // 1. A comparison lists the differing paths, and copies the shared files among them. Most of it runs while the service does.
 // 2. `gather`: both sides move those entries into a folder at their top. The copies replace the shared files there.
@@ -43,34 +43,34 @@ type Entries = ReadonlyMap<string, Entry>
 type Side = 1 | 2
 
 interface Differences {
-  /** The topmost paths that differ. Their numbers in this list are their names while they are gathered. */
+  /** The topmost paths that differ. While an entry is gathered, its index in this list is its name. */
   readonly moved: string[]
   /** The folders that differ only in their attributes. */
   readonly folders: Array<[path: string, forData: FolderAttributes, forSnapshot: FolderAttributes]>
-  /** The gathered names of the shared files, each with the name of its copy. */
+  /** The files that the snapshot shares with others: the name of each in the gathering folder, and the name of its private copy. */
   readonly copied: Array<[string, number]>
 }
 
-/** Holds disk space for the plan and the folders of a swap, which can then run on a full disk. With 0, it frees that space. */
+/** Reserves disk space for the plan and the folders of a swap, so that the swap can run on a full disk. With 0 bytes, it releases that space. */
 export async function reserveRoomForSwap(directory: string, bytes: number): Promise<void> {
   const path = join(storeOf(directory), 'reserve')
   await noLinks.remove(path)
   if (bytes > 0) await noLinks.create(path, randomBytes(bytes).toString('base64').slice(0, bytes))
 }
 
-/** Deletes the copies of a comparison. No swap may be unfinished. */
+/** Deletes the file copies that were prepared for a swap. Do not call it while a swap is unfinished. */
 export function discardSwap(directory: string): Promise<void> {
   return noLinks.remove(workFolderOf(directory))
 }
 
-/** Compares the data folder with the snapshot of one state. Neither may get another state meanwhile. */
+/** Restores a snapshot by swapping only the entries that differ from the data folder. Neither side may be assigned to another state meanwhile. */
 export class SnapshotSwap {
   readonly space: string
   readonly #directory: string
   readonly #data: string
   readonly #base: SnapshotBase
   readonly #scan: DirectoryScan
-  /** A scan returns the same object for an unchanged entry. */
+  /** The entries that are known to equal the snapshot's. Object identity is enough, because a scan returns the same object for an unchanged entry. */
   readonly #equal = new WeakSet<Entry>()
   readonly #fingerprints = new Map<string, number>()
   readonly #copied = new Set<number>()
@@ -113,7 +113,10 @@ export class SnapshotSwap {
     return this
   }
 
-  /** False if the snapshot can simply move into the data folder. A large one is better swapped, so that it can be the base. */
+  /**
+   * Whether a swap is needed. If not, the snapshot can simply move into the data folder. A large snapshot is swapped anyway, so that its
+   * folder can serve as the base of the next snapshot.
+   */
   get isNeeded(): boolean {
     const all = [...this.#kept.values()]
     const isLarge = all.length > large.entries || all.reduce((sum, each) => sum + each.stats.size, 0) > large.bytes
@@ -144,9 +147,9 @@ export class SnapshotSwap {
       await inOpenFolder(this.#data + path, noLinks.remove)
     await this.#copy(differences)
     await noLinks.create(join(work, move), JSON.stringify({ ...differences, to }))
-    // This empty folder says that the state has files.
+    // Create an empty folder under the outgoing state's name, which marks that this state has files.
     await syncAll([join(work, move), work, dirname(work), dirname(await makeDirectory(directory, to))])
-    // There is no way back from the next step, so the room must be there.
+    // The next step cannot be undone, so first check that the disk has enough space.
     await reserveRoomForSwap(directory, roomOf(differences)).finally(() => reserveRoomForSwap(directory, 0))
     const occupant = { phase: 'gather', space: this.space, move } as const
     await setOccupant(directory, occupant)
@@ -161,7 +164,7 @@ export class SnapshotSwap {
     for (const entry of found.values()) {
       if (this.#equal.has(entry)) continue
       const [kept, all = [entry]] = [this.#kept.get(entry.path), names.get(entry.stats.ino)]
-      // All names of a file stay or move together.
+      // All hard links of a file stay or move together.
       const isEqual = all[0] === entry && (await this.#isEqual(entry, all).catch(onError))
       if (isEqual === true) for (const each of all) this.#equal.add(each)
       else if (!kept || !isFolder(kept) || !isFolder(entry)) moved.push(entry.path)
@@ -232,7 +235,7 @@ export class SnapshotSwap {
   }
 }
 
-/** Runs the steps 2 and 3, or the rest of them. */
+/** Runs or resumes the phases `gather` and `place` of a swap (steps 2 and 3 at the top of this file). */
 export async function continueSwap(directory: string, occupant: Occupant, signal: AbortSignal): Promise<void> {
   const { phase, space, move = '' } = occupant
   const [data, snapshot, work] = [dataFolderOf(directory), directoryOf(directory, space), workFolderOf(directory)]
@@ -270,7 +273,7 @@ export async function continueSwap(directory: string, occupant: Occupant, signal
   await discardSwap(directory)
 }
 
-/** Returns the folders that need a sync. */
+/** Moves the differing entries of one side into a folder at its top. Returns the folders that need a sync. */
 async function gather(root: string, name: string, { moved }: Differences, side: Side): Promise<string[]> {
   const [top, into] = [fromText(root), fromText(join(root, name))]
   await noLinks.makeFolder(join(root, name))
@@ -282,7 +285,7 @@ async function gather(root: string, name: string, { moved }: Differences, side: 
   return [top, into]
 }
 
-/** Moves a folder to the other side. Between file systems, it is copied. */
+/** Moves a folder from the data folder to the snapshot, or the reverse. Between file systems, it is copied. */
 async function cross(from: string, to: string, signal: AbortSignal): Promise<void> {
   if (!existsSync(from) || (!existsSync(to) && (await isRenamed(Buffer.from(from), Buffer.from(to))))) return
   if (!existsSync(to)) {
@@ -297,7 +300,10 @@ async function cross(from: string, to: string, signal: AbortSignal): Promise<voi
   await noLinks.sync(dirname(from))
 }
 
-/** Returns the folders that need a sync. An entry that another process has created meanwhile gets a suffix. */
+/**
+ * Moves the gathered entries to their paths, and returns the folders that need a sync. An entry that another process has created meanwhile
+ * gets a `.stray` suffix.
+ */
 async function place(root: string, name: string, { moved, folders }: Differences, side: Side): Promise<string[]> {
   const [top, from] = [fromText(root), fromText(join(root, name))]
   if (!exists(from)) return []
@@ -316,10 +322,10 @@ async function place(root: string, name: string, { moved, folders }: Differences
 
 async function moveEntry(from: Buffer, to: Buffer): Promise<void> {
   try {
-    // Callers wait, and a synchronous call is much faster.
+    // Rename synchronously, which is much faster, because calls are paused meanwhile.
     noLinks.at(from, source => noLinks.at(to, target => renameSync(source, target)))
   } catch {
-    // A write-protected folder needs more steps. They also report any other problem.
+    // Fall back to the slower rename, which handles a write-protected folder, and reports any other error.
     invariant(await isRenamed(from, to), 'a folder is on the file system of its parent')
   }
 }
@@ -345,14 +351,14 @@ async function inOpenFolder(path: string, work: (entry: Buffer) => unknown): Pro
   }
 }
 
-/** Lists the names of each file that has several, here or elsewhere. */
+/** Groups by inode the entries of all files that have several hard links, inside or outside this folder. */
 function namesByInode(entries: Entries): Map<number, Entry[]> {
   const linked = [...entries.values()].filter(({ stats }) => stats.nlink > 1 && stats.isFile())
   return Map.groupBy(linked, each => each.stats.ino)
 }
 
 async function syncAll(paths: ReadonlyArray<string | Buffer>): Promise<void> {
-  // With hundreds of folders, the three steps of `noLinks.sync` in other threads take longer than the disk.
+  // Open each path synchronously. With hundreds of folders, the three thread-pool calls of `noLinks.sync` would take longer than the disk writes.
   const sync = (pinned: Buffer): Promise<void> => {
     const file = openSync(pinned, 'r')
     return promisify(fsync)(file).finally(() => closeSync(file))
@@ -360,12 +366,12 @@ async function syncAll(paths: ReadonlyArray<string | Buffer>): Promise<void> {
   await pLimit(16).map(paths, path => noLinks.on(path, sync))
 }
 
-/** The next comparison notices an entry that the running service has just replaced. */
+/** Ignores the error of an entry that the running service has just replaced, because the next comparison sees that entry. */
 function onError(error: unknown): undefined {
   if (!isReplaced(error)) throw error
 }
 
-/** A host could forge the plan. This keeps a path inside its root, because `noLinks` refuses `..`. */
+/** Joins a path from the swap plan to its root. A host could forge the plan, but the path stays inside the root, because `noLinks` refuses `..`. */
 function below(root: string, path: string): string {
   return `${root}/${path.slice(1)}`
 }
@@ -378,7 +384,7 @@ function isFolder(entry: Entry | undefined): boolean {
   return entry?.mark[0] === 'd'
 }
 
-/** Estimates by how many bytes the folders grow. */
+/** Estimates by how many bytes a swap makes the directories grow. */
 function roomOf({ moved }: Differences): number {
   return 32 * 1024 + 64 * moved.length
 }

@@ -1,7 +1,8 @@
-// Makes a file equal to another one, and writes only the blocks that differ. That leaves little to sync for a large database, and keeps
-// the holes of a sparse file.
+// Makes a file equal to another one, and writes only the blocks that differ. That leaves little to sync for a large database, and keeps the
+// holes of a sparse file.
 //
-// Linux does not say which blocks have changed, so callers wait while a changed database is read whole. Threads share that work.
+// Linux does not report which blocks have changed, so a changed database is read completely while calls are paused. Threads share that
+// work.
 
 import { once } from 'node:events'
 import { closeSync, fstatSync, openSync } from 'node:fs'
@@ -16,22 +17,22 @@ export interface Differences {
   readonly target: Buffer
   /** The size that the target gets. */
   readonly size: number
-  /** Set it if callers wait, and the disk is local. Synchronous calls are then about three times as fast. */
+  /** Set it if calls are paused, and the disk is local. The copy then uses synchronous I/O, which is about three times as fast. */
   readonly isUrgent: boolean
-  /** Whether the caller will sync the target. Urgent work then begins to flush it early. */
+  /** Whether the caller will sync the target. An urgent copy then starts to flush it early. */
   readonly isDurable: boolean
-  /** They help with urgent work on a large file. Work that is not urgent starts them. */
+  /** Threads that speed up an urgent copy of a large file. An earlier copy that is not urgent starts them, so that they are ready. */
   readonly threads?: CompareThreads | undefined
   /** Runs after each MiB. */
   readonly rest: () => Promise<void>
 }
 
-/** A smaller file takes only a few milliseconds. */
+/** The smallest file for which threads are used. A smaller file takes only a few milliseconds. */
 const sharedBytesMin = 16 * 1024 * 1024
-/** More threads would only wait for the memory. */
+/** More threads would not help, because memory bandwidth is the limit. */
 const threadsMax = 3
 
-/** Returns whether it has changed the target. */
+/** Makes the target equal to the source by writing only the blocks that differ. Returns whether it has changed the target. */
 export async function writeDifferences(init: Differences): Promise<boolean> {
   const files: number[] = []
   try {
@@ -55,7 +56,7 @@ async function compare(init: Differences, files: Omit<Comparison, 'begun'>): Pro
   let [flushed, isFlushing] = [Promise.resolve(), false]
   const between = (isWritten: boolean): Promise<void> => {
     if (!isUrgent || !isDurable || !isWritten || isFlushing) return rest()
-    // The disk works while the comparison goes on. Linux reports a failed write only once, so a failure stays in `flushed`.
+    // Flush in the background while the comparison continues. Linux reports a failed write only once, so a failed flush stays in `flushed`.
     isFlushing = true
     flushed = syncPath(init.target)
     flushed.then(
@@ -85,7 +86,7 @@ export class CompareThreads {
     this.#count = count
   }
 
-  /** Starts the threads, unless it has done so before. The work goes on without a thread that does not start. */
+  /** Starts the threads, unless they have been started. If a thread fails to start, the comparison runs without it. */
   start(): void {
     if (this.#all !== undefined) return
     this.#all = []
@@ -97,11 +98,11 @@ export class CompareThreads {
         thread.unref()
       }
     } catch {
-      // The machine allows no further thread.
+      // The machine cannot start another thread.
     }
   }
 
-  /** Returns one result for each thread: whether it has written, or that it has failed. None rejects. */
+  /** Sends a comparison to all ready threads. Returns a promise for each: whether the thread has written, or `failed`. None of them rejects. */
   help(comparison: Comparison): Array<Promise<boolean | 'failed'>> {
     return Array.from(this.#ready, thread => {
       thread.postMessage(comparison)
@@ -112,7 +113,7 @@ export class CompareThreads {
     })
   }
 
-  /** Ends the threads in the background. No `writeDifferences` may be in progress. */
+  /** Terminates the threads in the background. No `writeDifferences` may be in progress. */
   close(): void {
     for (const thread of this.#all ?? []) void thread.terminate()
     this.#ready.clear()

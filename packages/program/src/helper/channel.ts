@@ -1,11 +1,11 @@
-// Calls functions in another process. Each side can call the other, because a callback in the arguments stays at its caller.
+// Remote procedure calls between two processes. Calls go in both directions, because a callback argument runs in the process that passed it.
 
 import { addAbortListener } from 'node:events'
 import { InstarError, messageOf, type ErrorCode } from '@instar/core'
 
 type Callable = (...args: never[]) => unknown
 
-/** A call, its outcome, or the news that one of its signals has aborted. */
+/** A message between the two processes: a call, its result or error, or a notification that one of its signals has aborted. */
 export type Message = { readonly id: number } & (
   | { readonly kind: 'call'; readonly name: string; readonly args: unknown }
   | { readonly kind: 'result'; readonly value: unknown }
@@ -13,7 +13,7 @@ export type Message = { readonly id: number } & (
   | { readonly kind: 'abort' }
 )
 
-/** One end of a connection. Its messages need structured cloning. */
+/** One end of an RPC connection between two processes. The transport must support structured cloning. */
 export class Channel {
   readonly #send: (message: Message) => void
   readonly #functions: Map<string, Callable>
@@ -26,12 +26,12 @@ export class Channel {
     this.#functions = new Map(Object.entries(functions))
   }
 
-  /** Whether no call waits for the other side. */
+  /** Whether no outgoing call is pending. */
   get isIdle(): boolean {
     return this.#sent.size === 0
   }
 
-  /** Calls a function of the other side. Even after an abort, it waits until that function has ended. */
+  /** Calls a function in the other process. Even after an abort, the call waits until that function has ended. */
   async call(name: string, args: readonly unknown[]): Promise<unknown> {
     const [id, outcome] = [++this.#lastId, Promise.withResolvers()]
     const [callbacks, signals] = [new Array<string>(), new Array<AbortSignal>()]
@@ -58,7 +58,7 @@ export class Channel {
     }
   }
 
-  /** Takes a message of the other side. */
+  /** Handles a message from the other process. */
   receive(message: Message): void {
     const { id } = message
     if (message.kind === 'call') return void this.#run(id, message.name, message.args)
@@ -69,7 +69,7 @@ export class Channel {
     this.#sent.get(id)?.reject(Object.assign(error, message.error))
   }
 
-  /** Rejects all open calls, because the other side has ended. */
+  /** Rejects all pending calls. Call it when the other process has exited. */
   fail(error: Error): void {
     for (const each of this.#sent.values()) each.reject(error)
   }
@@ -82,7 +82,7 @@ export class Channel {
       return $signal ? stop.signal : $callback && ((...words: unknown[]) => this.call($callback, words))
     })
     try {
-      // A callback may come after its call has ended.
+      // The function may be missing, because a callback can be invoked after the call that passed it has ended.
       this.#send({ id, kind: 'result', value: await this.#functions.get(name)?.(...(args as never[])) })
     } catch (thrown) {
       const fields = Object.fromEntries(Object.entries(Object(thrown) as object))
@@ -93,7 +93,7 @@ export class Channel {
   }
 }
 
-/** Copies lists and plain objects. A result of `replace` takes the place of its value. */
+/** Deep-copies arrays and plain objects. If `replace` returns anything but undefined for a value, the copy has that result instead. */
 function replaceIn(value: unknown, replace: (value: unknown) => unknown): unknown {
   const other = replace(value)
   if (other !== undefined) return other

@@ -6,7 +6,11 @@ import { assertSpawned, enterUserNamespace, systemPath } from '@instar/sandbox'
 import { hideDescriptors } from '@instar/simulator-runtime/confinement'
 import { Channel, type Message } from './channel.js'
 
-/** Lets this process reach the files of containers from now on. Returns the words that enter their user namespace. @throws with advice */
+/**
+ * Enables the helper process through which the peer accesses the files of containers. Returns the command prefix that enters their user
+ * namespace.
+ * @throws with advice for the operator
+ */
 export async function useFileHelper(): Promise<string[]> {
   const users = await enterUserNamespace()
   if (fileHelper === undefined && process.geteuid?.() !== 0) setFileHelper(new HelperProcess(users))
@@ -15,7 +19,7 @@ export async function useFileHelper(): Promise<string[]> {
 
 const env = { PATH: systemPath() }
 
-/** Starts its process at the first call, and again if that process has ended. */
+/** The peer's client of the file helper. It spawns the helper process at the first call, and again after that process has exited. */
 class HelperProcess implements FileHelper {
   #users: readonly string[]
   #running: { readonly child: ChildProcess; readonly channel: Channel } | undefined

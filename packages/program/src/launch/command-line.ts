@@ -15,16 +15,16 @@ interface Values {
   readonly process: ProcessPlan
   readonly data: string
   readonly folders: ReadonlyArray<{ readonly name: string; readonly path: string }>
-  /** The folder of the previous release, for a migration. */
+  /** The folder of the previous release, which a migration gets as `{previous}`. */
   readonly previous?: string | undefined
   readonly endpoints: readonly BoundEndpoint[]
   readonly config: ConfigValues
   /** The names of all values that the program has declared, including optional ones that are not set. */
   readonly configNames: readonly string[]
   readonly databases: DatabaseValues
-  /** The file of a command that saves or restores a database. */
+  /** The dump file, for a command that saves or restores a database. */
   readonly file?: string | undefined
-  /** Fills in the placeholders for members. */
+  /** Fills in the placeholders that stand for the network's members, such as `{members}`. */
   readonly fillMembers?: (text: string) => string
 }
 
@@ -70,7 +70,7 @@ export function toCommandLine(words: readonly string[], values: Values): Pick<Co
   return {
     argv: words.map(fill),
     env: {
-      // An image gets only what its `env` names. Some prefer `PORT` to their own options.
+      // An image gets neither the peer's variables nor `PORT`, unless its `env` names them. Some images would let `PORT` override their own options.
       ...(image === undefined && inheritedEnvironment()),
       ...values.databases.env,
       ...(image === undefined && implied),
@@ -81,7 +81,10 @@ export function toCommandLine(words: readonly string[], values: Values): Pick<Co
   }
 }
 
-/** A declared value also has the forms of a shell, without the dollar sign: `{NAME:-default}`, `{NAME-default}` and `{NAME:+text}`. */
+/**
+ * Replaces each known `{NAME}` in one argument. A declared value also supports the shell's forms, without the dollar sign:
+ * `{NAME:-default}`, `{NAME-default}` and `{NAME:+text}`.
+ */
 function fillPlaceholders(
   word: string,
   known: ReadonlyMap<string, string | undefined>,
@@ -98,12 +101,15 @@ function fillPlaceholders(
   })
 }
 
-/** Returns the part of the peer's environment that commands get. */
+/** Returns the peer's environment variables that a program's commands inherit, such as `PATH`. */
 export function inheritedEnvironment(): Command['env'] {
   return Object.fromEntries(inherited.map(name => [name, process.env[name]]))
 }
 
-/** Returns the URLs of a program's databases. Passwords go only into the environment, because all users can read a command line. */
+/**
+ * Returns the placeholders and environment variables with the URLs of a program's databases. Passwords go only into the environment,
+ * because all users can read a command line.
+ */
 export function databaseValuesOf(program: ProgramPlan, values: ConfigValues): DatabaseValues {
   const { placeholders, env }: DatabaseValues = { placeholders: {}, env: {} }
   const databases = databasesOf(program)

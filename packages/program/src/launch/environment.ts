@@ -1,5 +1,5 @@
-// A program runs either on the live data or in a rehearsal. The constructor of its environment makes that choice once: the one here, or
-// the one in rehearsal/rehearsal-environment.ts. All other code only reads the fields.
+// A program runs either on the live data or in a rehearsal. The function that creates its environment makes that choice once: either
+// `createLiveEnvironment` here, or the one in rehearsal/rehearsal-environment.ts. All other code only reads the environment's fields.
 
 import type { HostPlan, ProcessPlan, ProgramPlan } from '@instar/core'
 import type { Launcher, RootLayers } from '@instar/sandbox'
@@ -14,7 +14,7 @@ import type { DatabaseCopy } from '../network/program-network.js'
 import type { StartFacts } from '../supervisor/process-specs.js'
 import type { ProcessHistory } from './process-history.js'
 
-/** The last lines of a program or migration that failed. */
+/** The last lines of output of a program or migration that failed. */
 export interface ProgramOutput {
   readonly version: number
   readonly source: 'program' | 'migration'
@@ -26,7 +26,7 @@ export interface ProgramOutput {
   readonly lines: string[]
 }
 
-/** The parts of a peer that its program uses. */
+/** The components and folders of a peer that are needed to run its program. */
 interface PeerParts {
   readonly launcher: Pick<
     Launcher,
@@ -35,60 +35,60 @@ interface PeerParts {
   /** Returns the verified folder of a bundle with a program's files. */
   readonly folderOf: (bundle: string) => Promise<string>
   readonly stateDirectory: string
-  /** The folder for the saved rows of own databases. Without it, the peer saves and restores none. */
+  /** The folder for dumps of the program's own (not shared) databases. If it is absent, the peer saves and restores no database. */
   readonly databases?: string | undefined
   readonly databaseWatch?: DatabaseWatch | undefined
-  /** Where the parts of the states lie. */
+  /** The folders that hold the parts of each state, such as the data folder and the volumes. */
   readonly parts?: PartPaths | undefined
   readonly volumes?: FolderVolumes | undefined
   readonly containers?: ContainerFiles | undefined
   readonly history?: ProcessHistory | undefined
-  /** Lists the names of the values that any version declares. */
+  /** Lists the names of the configuration values that any version declares. */
   readonly declaredNames?: (() => readonly string[]) | undefined
   readonly members?: MemberSource | undefined
-  /** Receives the last lines of a program or migration that has failed. */
+  /** Receives the last lines of output of a program or migration that has failed. */
   readonly onFailed?: ((output: Omit<ProgramOutput, 'at'>) => void) | undefined
 }
 
-/** Where the commands of programs run, and what they reach. */
+/** Where a program's commands run and what they can access: either the live data, or the isolated copy of a rehearsal. */
 export interface Environment extends PeerParts {
-  /** Commands see their data at the paths of this state directory. */
+  /** The state directory under whose paths commands see their data. A rehearsal mounts its copy at the paths of the live data. */
   readonly shownDirectory: string
-  /** The access to folders that no snapshot covers: the operator's mounts, and kept volumes. */
+  /** Whether commands may write, or only read, the folders that no snapshot covers: the operator's mounts, and kept volumes. */
   readonly outsideAccess: 'write' | 'read'
-  /** The volumes whose folders hold only the writes to an overlay, by their names. */
+  /** The volumes that are mounted as overlays, by name. The folder of such a volume holds only the upper layer. */
   readonly overlays?: ReadonlyMap<string, RootLayers> | undefined
   /** Whether the data must survive a power cut. */
   readonly isDurable: boolean
   /** Whether commands may reach the machine's network and its name servers. */
   readonly hasUplink: boolean
-  /** The database servers that the program's network contains. */
+  /** The temporary database servers that the program can reach in a rehearsal. Empty for the live program. */
   readonly databaseCopies: readonly DatabaseCopy[]
-  /** Gives the endpoints their addresses. */
+  /** Assigns a host and a port to each endpoint of a program. */
   readonly bindEndpoints: Ports['bind']
-  /** Returns the endpoints that get a port of the machine. */
+  /** Selects the endpoints that are published on a port of the machine. */
   readonly publish: (endpoints: readonly BoundEndpoint[]) => readonly BoundEndpoint[]
-  /** Returns the values `database.<name>` that commands get. */
+  /** Returns the database bindings (`database.<name>`) that commands get. A rehearsal replaces the real ones with those of its copies. */
   readonly bindDatabases: (values: ConfigValues) => ConfigValues
   /** Returns the members that the commands of a job may call. */
   readonly listMembers: (job: ProgramJob) => Promise<MemberList | undefined>
-  /** Returns the words that start the process of a job. */
+  /** Returns the command line that starts a job's process. */
   readonly chooseCommand: (job: ProgramJob) => readonly string[]
-  /** Runs when the files of a state are in place, before the commands of a job. */
+  /** A hook that runs after the files of a state are in place, and before the commands of a job start. */
   readonly onEnter: (job: ProgramJob) => Promise<void>
 }
 
-/** One version of a program in an environment, with the operator's configuration values for it. */
+/** The context for running the commands of one program version: its environment, its limits and the operator's configuration values. */
 export interface ProgramJob extends Environment, Pick<StartFacts, 'upgrade'> {
   readonly program: ProgramPlan
   /** The process whose files and environment variables the commands get. Default: the main process. */
   readonly process: ProcessPlan
   readonly version: number
-  /** The version with whose processes and open ports a start is compared. */
+  /** The version that ran before. The start compares this version's processes and open ports with the recorded ones of that version. */
   readonly previousVersion?: number | undefined
   readonly limits: HostPlan['limits']
   readonly config: ConfigValues
-  /** All values of the operator, including the bindings. */
+  /** All configuration values that the operator has set, including the bindings of volumes, databases and endpoints. */
   readonly values: ConfigValues
   /** Returns the program's endpoints with their addresses at this peer. */
   readonly endpoints: () => Promise<readonly BoundEndpoint[]>
@@ -96,7 +96,7 @@ export interface ProgramJob extends Environment, Pick<StartFacts, 'upgrade'> {
   readonly signal: AbortSignal
 }
 
-/** Returns the environment of the program that serves the peer's callers. */
+/** Returns the environment of the live program, which runs on the real data and serves the peer's callers. */
 export function createLiveEnvironment(parts: PeerParts, ports = new Ports()): Environment {
   const { stateDirectory, members } = parts
   return {
@@ -111,7 +111,7 @@ export function createLiveEnvironment(parts: PeerParts, ports = new Ports()): En
     bindDatabases: values => values,
     listMembers: () => Promise.resolve(members && { folder: members.folder, list: members.list() }),
     chooseCommand: ({ process }) => process.run,
-    // From here on, all calls to members come from this version.
+    // From here on, the program's calls to other members carry this version.
     onEnter: async ({ version }) => members?.follow(version)
   }
 }

@@ -1,4 +1,4 @@
-// The steps that all commands of a job share: time limits, volumes, flushing, and reports of failures.
+// Helpers that all commands of a job share: timeouts, preparing volumes, flushing files, and reporting failures.
 
 import { defined, InstarError, processesOf, raiseWords, withDependencies } from '@instar/core'
 import type { ProcessExit, RunningCommand } from '@instar/sandbox'
@@ -7,17 +7,17 @@ import { dataFolderOf } from '../files/binding.js'
 import { syncTree } from '../files/directories.js'
 import type { Environment, ProgramJob, ProgramOutput } from './environment.js'
 
-/** Returns the name of a job's process for messages. The only process of a program needs none. */
+/** Returns the name of a job's process for use in messages, or undefined if the program has only one process. */
 export function findProcessLabel({ program, process }: ProgramJob): string | undefined {
   return program.processes === undefined ? undefined : process.name
 }
 
-/** Names the processes that start before the process of a job. */
+/** Lists the names of the processes on which a job's process depends, directly or indirectly. */
 export function listDependencies({ program, process }: ProgramJob): string[] {
   return withDependencies([process], processesOf(program)).flatMap(({ name }) => (name === process.name ? [] : name))
 }
 
-/** Lists the directories of a state's parts: the state directory, and those of all volumes. */
+/** Lists the directories that hold a program's files: the state directory, and the directory of each volume. */
 export function listPartDirectories({ stateDirectory, volumes }: Environment): string[] {
   return [stateDirectory, ...(volumes?.directories() ?? [])]
 }
@@ -25,15 +25,15 @@ export function listPartDirectories({ stateDirectory, volumes }: Environment): s
 /** Flushes the files that a command has changed since the wall clock time `begunMs`. */
 export async function syncChanges(job: ProgramJob, begunMs: number): Promise<void> {
   const { stateDirectory, signal } = job
-  // Some file systems round the times of files down to two seconds.
+  // The margin is needed because some file systems round modification times down to two seconds.
   const sinceMs = begunMs - 2000
   await syncTree(dataFolderOf(stateDirectory), signal, sinceMs)
-  // A kept folder can be too large to scan while callers wait.
+  // Kept volumes are skipped, because they can be too large to scan while callers wait.
   for (const { name, path, copy = path } of job.volumes?.mountsOf(job.program) ?? [])
     if (job.volumes?.rolledBack(job.program).includes(name)) await syncTree(copy, signal, sinceMs)
 }
 
-/** Gives `work` a job that ends after the time limit of a transform. @throws InstarError TransformTimeout */
+/** Runs `work` with a job whose signal aborts after the timeout `transformMs`. @throws InstarError TransformTimeout */
 export async function withinLimit<T>(job: ProgramJob, work: (limited: ProgramJob) => Promise<T>): Promise<T> {
   const { transformMs } = job.limits
   const late = new AbortController()
@@ -49,20 +49,23 @@ export async function withinLimit<T>(job: ProgramJob, work: (limited: ProgramJob
   }
 }
 
-/** Prepares the folder volumes for commands on a state. @throws InstarError DiskFull, StateDamaged */
+/** Prepares the folder volumes so that the job's commands can run on the state `space`. @throws InstarError DiskFull, StateDamaged */
 export async function enterVolumes(job: ProgramJob, space: string): Promise<void> {
   await job.volumes?.enter(job.program, { version: job.version, space }, job.signal).catch((thrown: unknown) => {
     throw unbuildable(thrown, (thrown as { path?: string }).path ?? job.stateDirectory)
   })
 }
 
-/** Keeps the last lines of a failed command for `instar why`. They can contain private data, so they are never announced. */
+/**
+ * Reports a failed command's last lines of output, which `instar why` shows. They can contain private data, so they are never sent to other
+ * peers.
+ */
 export function reportFailure(job: ProgramJob, source: ProgramOutput['source'], { lastLines = [] }: ProcessExit): void {
   const named = defined({ process: source === 'program' ? findProcessLabel(job) : undefined })
   job.onFailed?.({ version: job.version, source, ...named, rehearsal: false, lines: [...lastLines] })
 }
 
-/** Waits for a command. If `signal` aborts, it kills the command and throws. */
+/** Waits until a command exits. If `signal` aborts, kills the command and throws. */
 export async function untilExit(
   command: Pick<RunningCommand, 'exited' | 'kill'>,
   signal: AbortSignal

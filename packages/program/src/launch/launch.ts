@@ -1,4 +1,4 @@
-// Launches the commands of a program. `describeLaunch` builds each launch as data, which the environment's launcher then runs.
+// Launches the commands of a program. `describeLaunch` builds a description of each command, which the environment's launcher then runs.
 
 import { dirname } from 'node:path'
 import { defined, InstarError, processesOf, requiredConfigOf, stopMsDefault, toConfigCommand } from '@instar/core'
@@ -20,7 +20,7 @@ import { assertMountsUsable, viewOfProgram } from './program-view.js'
 interface LaunchOptions extends Pick<Command, 'source' | 'group' | 'afterwards' | 'inside' | 'terminal'> {
   /** The value of `{file}`. The command may write to its folder. */
   readonly file?: string
-  /** The open network of the program. Without it, a program with a private network gets one for this command. */
+  /** The program's private network, if it is already open. Otherwise, a program that needs one gets a temporary network for this command. */
   readonly network?: ProgramNetwork | undefined
 }
 
@@ -43,22 +43,23 @@ export async function launch(
 }
 
 /**
- * Sets up the sandboxes of a program's processes while the old program still serves. Call the launcher's `discardPrepared` in the end. A
- * private network cannot be prepared, because the old program still has its ports and roots. Never rejects.
+ * Sets up the sandboxes of a program's processes in advance, while the old program still serves. Call the launcher's `discardPrepared`
+ * afterwards. A program with a private network is skipped, because the old program still uses its ports and root file systems. Never
+ * rejects.
  */
 export async function prepareSandboxes(job: ProgramJob): Promise<void> {
   if (hasPrivateNetwork(job.program)) return
   for (const process of processesOf(job.program))
     await describeLaunch({ ...job, process }, process.run, { source: 'program' }).then(
       command => job.launcher.prepare(command),
-      // The start reports the same error.
+      // The error can be ignored here, because the real start will report it.
       () => undefined
     )
 }
 
 /**
- * Validates everything that the launch of these processes needs from the operator. It starts no process, so call it before a stop (R27).
- *
+ * Validates the configuration, volumes, mounts and devices that these processes need. It starts no process. Call it before stopping the
+ * running program, so that a failure causes no outage (R27).
  * @throws InstarError ConfigNeeded, ProcessNotStarted, StateDamaged
  */
 export async function assertLaunchable(job: ProgramJob, processes = processesOf(job.program)): Promise<void> {
@@ -103,7 +104,7 @@ async function describeLaunch(
   const own = ownVariablesOf(job)
   const implied = { TZ: job.process.image?.container && machineZone()?.name, TERM: terminal && 'xterm' }
   return {
-    // The operator may mean braces as they are, and an image has its own paths.
+    // `instar exec` in an image fills in no placeholders: the operator may mean braces literally, and an image has its own paths.
     argv: source === 'exec' && job.process.image ? words : argv,
     terminal,
     reach: { ...reach, namespaces: network?.namespaces, container: network && containerOf(job, network) },

@@ -7,7 +7,7 @@ const kinds = [
   { field: 'milliCpus', controller: 'cpu', key: 'cpus' }
 ] as const
 
-/** Returns the status's warnings about limits of containers that the kernel does not enforce, one for each cause. */
+/** Returns warnings for `instar status` about container resource limits that the kernel does not enforce, one warning for each cause. */
 export function describeUnenforcedLimits(program: ProgramPlan, launcher: Pick<Launcher, 'whyUnenforced'>): string[] {
   const byReason = new Map<string, string[]>()
   for (const { field, controller, key } of kinds) {

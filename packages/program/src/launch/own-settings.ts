@@ -1,4 +1,5 @@
-// What an operator adds to a release with `instar service config` and `instar service mount`, as the peer stores it:
+// The environment variables and bind mounts that an operator adds to a release with `instar service config` and `instar service mount`. The
+// peer stores them under these names:
 //
 //   NAME, env.<process>.NAME                              a variable for all processes, or for one
 //   mount.<name>, mount.<process>.<name>=/from:/to[:rw]   a further file or folder
@@ -21,9 +22,9 @@ import { isInside, realPathOf } from '@instar/disk'
 import { allPathsOf, resolveInRoot, type Launcher } from '@instar/sandbox'
 import type { ConfigValues } from '@instar/simulator-runtime'
 
-/** A path of the machine that the operator shows to a program. */
+/** A file or folder of the machine that the operator bind-mounts into a program's sandbox. */
 export interface OwnMount {
-  /** The name of its value. */
+  /** The name of the configuration value that defines the mount. */
   readonly name: string
   readonly from: string
   readonly to: string
@@ -34,16 +35,19 @@ interface Reader {
   readonly program: Pick<Program, 'config'> & WithEnvFiles
   readonly process: Pick<ProcessPlan, 'name' | 'env'>
   readonly values: ConfigValues
-  /** Lists the names that any version declares. */
+  /** Lists the names of the configuration values that any version declares. */
   readonly declaredNames?: (() => readonly string[]) | undefined
 }
 
-/** Returns the process for which a value is meant. Undefined if the value is for all. */
+/** Returns the process in a name such as `env.<process>.NAME` or `mount.<process>.<name>`. Undefined if the value applies to all processes. */
 export function processNamedBy(name: string): string | undefined {
   return /^(?:env|mount)\.(.+)\.\w+$/.exec(name)?.[1]
 }
 
-/** Returns the operator's variables for a process. A value that the authors declare goes only where they use it, also in other versions. */
+/**
+ * Returns the environment variables that the operator has set for a process. A value that the authors declare in any version is passed only
+ * where they use it.
+ */
 export function ownVariablesOf({ program, process, values, declaredNames }: Reader): Record<string, string> {
   const declared = [...program.config, ...(declaredNames?.() ?? []).filter(name => process.env?.[name] === undefined)]
   const isPassed = (name: string): boolean => {
@@ -58,7 +62,7 @@ export function ownVariablesOf({ program, process, values, declaredNames }: Read
   return Object.fromEntries([...forAll, ...forOne].map(([name, value]) => [name.replace(/.*\./, ''), value]))
 }
 
-/** Lists the operator's mounts for one process, or for any. @throws InstarError BadInput if a value is malformed */
+/** Lists the operator's mounts for one process or, without `process`, all of them. @throws InstarError BadInput if a value is malformed */
 export function ownMountsOf(values: ConfigValues, process?: string): OwnMount[] {
   return Object.entries(values).flatMap(([name, text]) => {
     if (!name.startsWith('mount.') || (process !== undefined && (processNamedBy(name) ?? process) !== process))
@@ -73,7 +77,10 @@ export function ownMountsOf(values: ConfigValues, process?: string): OwnMount[] 
   })
 }
 
-/** Says why a mount is not possible, and what to do. @param closed the folders of the peer and its keys */
+/**
+ * Returns why a mount is impossible and how to fix it, or undefined if the mount is valid.
+ * @param closed the folders of the peer and its keys, which no mount may overlap
+ */
 export function flawOfMount(
   { from }: OwnMount,
   values: ConfigValues,
@@ -86,7 +93,7 @@ export function flawOfMount(
     .flatMap(allPathsOf)
     .find(each => paths.some(path => isInside(each, path) || isInside(path, each)))
   if (shown !== undefined) return `${from} overlaps with ${shown}: name a path outside it`
-  // The service could replace the path by a link to any other.
+  // The path must not lead through a folder that the service can write. The service could replace it with a symbolic link to any other path.
   const open = [...closed, ...writable, ...ownMountsOf(values).flatMap(each => (each.isWritable ? each.from : []))]
   const outer = open
     .flatMap(each => [each, realPathOf(each)])
@@ -94,7 +101,7 @@ export function flawOfMount(
   return outer && `${from} leads through ${outer}, which the service can change: mount only the outer folder`
 }
 
-/** Lists each folder and link that Linux passes on its way to an existing path. */
+/** Lists each folder and symbolic link that Linux traverses when it resolves an existing path. */
 function stepsTo(path: string): string[] {
   if (path === '/') return []
   const step = join(realPathOf(dirname(path)), basename(path))
@@ -102,7 +109,11 @@ function stepsTo(path: string): string[] {
   return [...stepsTo(dirname(path)), step, ...further]
 }
 
-/** @throws InstarError BadInput if a mount lacks the sandbox, or would put a file over a folder of an image, or a folder over a file */
+/**
+ * Checks that the operator's mounts are compatible with the program.
+ * @throws InstarError BadInput if the peer has no sandbox, or if a mount would put a file over a folder of an image, or a folder over a
+ *   file
+ */
 export async function assertMountsFit(
   job: { program: ProgramPlan; folderOf: (bundle: string) => Promise<string>; launcher: Pick<Launcher, 'sandbox'> },
   values: ConfigValues
@@ -123,7 +134,7 @@ export async function assertMountsFit(
     }
 }
 
-/** Describes all values that a process reads. If the text changes, the process must restart. */
+/** Serializes all configuration values, variables and mounts that a process uses. If the result changes, the process must restart. */
 export function inputsOf(reader: Reader & { readonly process: ProcessPlan }): string {
   const { program, process, values } = reader
   const text = JSON.stringify([process.run, process.env, process.ready])
@@ -137,7 +148,7 @@ export function inputsOf(reader: Reader & { readonly process: ProcessPlan }): st
   ])
 }
 
-/** Returns the machine's time zone with its file, which many images lack. Undefined for UTC. */
+/** Returns the name of the machine's time zone and its zoneinfo file, which many images lack. Undefined for UTC. */
 export function machineZone(): { readonly name: string; readonly file: string } | undefined {
   const linked = /\/zoneinfo\/(.+)/.exec(realPathOf('/etc/localtime'))?.[1]
   const name = process.env['TZ'] ?? linked ?? new Intl.DateTimeFormat().resolvedOptions().timeZone

@@ -11,11 +11,14 @@ const processSchema = z.object({
   listens: z.boolean(),
   endpoints: z.record(z.string(), z.boolean()).optional()
 })
-/** The first entry is the version that the peer has observed last. */
+/** The history file has one entry for each version, with the most recently observed version first. */
 const fileSchema = z.array(z.object({ version: z.int(), processes: z.array(processSchema) }))
 const versionsMax = 4
 
-/** Stores which ports the processes of the last versions have opened. Without its file, all processes count as new. */
+/**
+ * Records which ports the processes of recent versions have opened, so that later starts can wait for them. If the file is missing, all
+ * processes count as new.
+ */
 export class ProcessHistory {
   readonly #path: string
   #versions: z.infer<typeof fileSchema>
@@ -25,14 +28,14 @@ export class ProcessHistory {
     this.#versions = fileSchema.safeParse(maybeParseJson(noLinks.text(path) ?? '')).data ?? []
   }
 
-  /** Returns the observation of the process that had this name in a version. */
+  /** Returns what the peer observed of the process with the same name in the given version. */
   find(version: number | undefined, process: ProcessPlan): Observation | undefined {
     const { processes = [] } = this.#versions.find(each => each.version === version) ?? {}
     const found = processes.find(each => each.name === process.name)
     return found && { ...found, isSame: found.digest === digestOf(process) }
   }
 
-  /** Stores the observations of all processes of a version. A process that has listened once still counts as a server. */
+  /** Stores the observations of all processes of a version. Once a process has listened on a port, it stays recorded as listening. */
   store(version: number, all: ReadonlyMap<ProcessPlan, Omit<Observation, 'isSame'>>): void {
     const processes = Array.from(all, ([process, { listens, endpoints }]) => {
       const earlier = this.find(version, process)
@@ -49,7 +52,7 @@ export class ProcessHistory {
       const text = JSON.stringify(this.#versions)
       if (text !== noLinks.text(this.#path)) writeFileSync(this.#path, text, { mode: 0o600 })
     } catch {
-      // A program must start on a full disk too.
+      // A failed write is ignored, because a program must be able to start on a full disk.
     }
   }
 }

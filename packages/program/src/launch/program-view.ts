@@ -36,10 +36,9 @@ interface ProgramView {
 }
 
 /**
- * Returns the folders of one command.
- *
- * @param work a further folder in which the command may write
- * @param shown further folders that it may read
+ * Works out the bind mounts of one command, and the paths at which the command sees its folders.
+ * @param work an additional folder in which the command may write
+ * @param shown additional folders that the command may read
  */
 export async function viewOfProgram(
   place: Place,
@@ -59,7 +58,7 @@ export async function viewOfProgram(
   const read = [{ from: files, to: releasePath }, ...shown]
   if (previous !== undefined) read.push({ from: await realpath(previous), to: previousPath })
   const write: typeof read = []
-  // During an overlap, the peer copies and moves the data folder while programs run. A write to it could get lost.
+  // During an overlap, the peer copies and moves the data folder while programs run. The folder is then read-only, because a write could get lost.
   const isReadOnly = program.overlap === true && !getsDataFolder(program) && isDataFolderUnused(shownDirectory)
   const ofData = isReadOnly ? read : write
   ofData.push({ from: dataFolderOf(stateDirectory), to: data })
@@ -76,7 +75,8 @@ export async function viewOfProgram(
     live.push(realpathSync.native(each.from))
     return { from: to, to: each.to }
   })
-  // Only an operator's folder can hold snapshots. Elsewhere, that name belongs to the service (R26).
+  // The sandbox hides the peer's snapshots, which can lie only in a folder that the operator has bound. In other folders, an entry of that
+  // name belongs to the service (R26).
   const snapshots = [{ path: data, isBound: findBinding(shownDirectory) !== undefined }, ...folders]
     .flatMap(each => (each.isBound ? each.path : []))
     .flatMap(folder => (isClosed(folder) ? [] : join(folder, snapshotsName)))
@@ -103,7 +103,7 @@ export function assertMountsUsable({ process, values, volumes, launcher }: Place
   }
 }
 
-/** Lists the operator's mounts, and the time zone of a container. @throws InstarError ProcessNotStarted */
+/** Lists the operator's mounts and, for a container, a mount of the machine's time zone file. @throws InstarError ProcessNotStarted */
 function furtherMountsOf(place: Place) {
   assertMountsUsable(place)
   const { process, values } = place
@@ -112,7 +112,10 @@ function furtherMountsOf(place: Place) {
   return zone ? [{ from: zone.file, to: zone.file, isWritable: false }, ...mounts] : mounts
 }
 
-/** Moves the folders of a view to their paths in an image. The image gets only the volumes that it mounts, or that the command names. */
+/**
+ * Maps the folders of a view to their paths inside an image. The image gets only the volumes that it mounts, or that the command names in a
+ * placeholder.
+ */
 function inImage(
   view: ProgramView,
   command: ProcessPlan & { words: readonly string[]; work: string | undefined; files: string },
@@ -130,7 +133,8 @@ function inImage(
   const mounts: Array<ImageRoot['mounts'][number]> = Object.entries<(typeof declared)[string]>(wanted).map(
     ([to, { volume, subpath, readOnly }]) => {
       const from = volumes.find(each => each.name === volume)?.path
-      // A published file comes from the bundle, where no process can replace it by a link.
+      // A mount without a volume is a file that was published with the release. It comes from the bundle, where no process can replace it
+      // with a symbolic link.
       return {
         from: from ?? releasePath + resolveInRoot(files, to),
         to,

@@ -1,4 +1,4 @@
-// Asks whether the server of a declared database answers. The check needs no tool and no password, because any answer is enough.
+// Checks whether the servers of a program's databases respond. The check needs no client tool and no password, because any response is enough.
 
 import { once } from 'node:events'
 import { connect } from 'node:net'
@@ -18,28 +18,29 @@ interface Server {
 }
 
 const answerMs = 5000
-/** These errors say nothing about the server. */
+/** These errors have a local cause, such as too many open files. They do not mean that the server is down. */
 const ownFaults = new Set<unknown>(['EMFILE', 'ENFILE', 'ENOMEM', 'ENOBUFS', 'EACCES', 'EPERM'])
 
 /** Finds the databases of a program that are down. */
 export class DatabaseWatch {
   readonly #config: () => ConfigValues
-  /** The addresses that have answered while no program ran. */
+  /** The addresses of servers that responded while the program was not running. The program therefore does not start these servers itself. */
   readonly #outside = new Set<string>()
 
   constructor(config: () => ConfigValues) {
     this.#config = config
   }
 
-  /** Notes which shared databases lie outside the release. Call it right before the program starts. Never rejects. */
+  /** Records which shared databases run independently of the program. Call it right before the program starts. Never rejects. */
   async beforeStart(program: Declared): Promise<void> {
     const shared = serversOf(program, this.#config()).filter(each => !each.isOwn && !this.#outside.has(each.address))
     await Promise.all(shared.map(async each => (await answers(each)) && this.#outside.add(each.address)))
   }
 
   /**
-   * Names a database that does not answer. It leaves out a server that the program may start itself, because the peer would wait for that
-   * one for ever. An own database is never such a server, since the peer saves it while the program is stopped. Never rejects.
+   * Reports the first database that does not respond. It skips a server that the program may start itself, because the peer would wait for
+   * that server for ever. An own (not shared) database is always checked, since the peer must be able to dump it while the program is
+   * stopped. Never rejects.
    */
   async check(program: Declared, only?: 'own'): Promise<DatabasesOutcome> {
     const of = 'checkDatabases'
@@ -89,14 +90,14 @@ function startupMessage(user: string, database: string): Buffer {
 async function answers({ place, greeting }: Server): Promise<boolean> {
   const signal = AbortSignal.timeout(answerMs)
   const socket = connect(place)
-  // A proxy accepts a connection, and ends it if its server is down.
+  // A proxy accepts the connection even if its server is down, and then closes it. So a close counts as an error.
   socket.on('end', () => socket.destroy(new Error('the connection has ended'))).on('error', () => undefined)
   try {
     await once(socket, 'connect', { signal })
     if (greeting === undefined) return true
     socket.write(greeting)
     const [reply] = (await once(socket, 'data', { signal })) as [Buffer]
-    // With the error code 57P03, PostgreSQL says that it is starting, recovering or shutting down.
+    // The error code 57P03 means that PostgreSQL is starting, recovering or shutting down.
     return !reply.includes('\0C57P03\0')
   } catch (thrown) {
     return ownFaults.has(errorCodeOf(thrown))

@@ -11,7 +11,7 @@ import type { ConfigValues } from '@instar/simulator-runtime'
 export interface EndpointBinding {
   /** An IP address without brackets. */
   readonly host: string
-  /** 0 leaves the choice to the peer. */
+  /** With port 0, the peer chooses a free port. */
   readonly port: number
   /** Whether the peer lets callers in without a token. */
   readonly isPublic: boolean
@@ -19,12 +19,15 @@ export interface EndpointBinding {
 
 const form = /^(public:)?(?:(?:\[(.+)\]|([\d.]+)):)?(\d{1,5})$/
 
-/** Returns the endpoint that a configuration value with this name binds, if any. */
+/** Returns the endpoint in a configuration name such as `endpoint.<name>` or `port.<name>`. Undefined for other names. */
 export function endpointBoundBy(valueName: string): string | undefined {
   return /^(?:endpoint|port)\.(.*)/.exec(valueName)?.[1]
 }
 
-/** Returns the operator's choices for one endpoint. @throws InstarError BadInput if a value is malformed */
+/**
+ * Returns the operator's settings for one endpoint: the address for callers, and the program's own port.
+ * @throws InstarError BadInput if a value is malformed
+ */
 export function choicesFor(
   name: string,
   values: ConfigValues

@@ -3,7 +3,7 @@ import { join } from 'node:path'
 import { fillMembers, InstarError, membersPlaceholdersOf, type Labels, type ProgramPlan } from '@instar/core'
 import type { Address } from './ports.js'
 
-/** One entry of the file `{members}`. `endpoints` has a `host:port` for each endpoint that is open to the program. */
+/** One entry of the file `{members}`. `endpoints` has a `host:port` for each of the member's endpoints that the program may call. */
 export interface ProgramMember {
   readonly id: string
   readonly name: string
@@ -13,17 +13,17 @@ export interface ProgramMember {
   readonly endpoints: Readonly<Record<string, string>>
 }
 
-/** The peer's list of the members that its program calls. */
+/** Provides the list of the members that a program can call, and the local addresses through which it calls them. */
 export interface MemberSource {
   /** The folder that contains the file {@link membersFileName}. */
   readonly folder: string
-  /** Opens the addresses for the code of a version, and closes all others. @throws InstarError ProcessNotStarted, DiskFull */
+  /** Opens the member addresses that the code of this version uses, and closes all others. @throws InstarError ProcessNotStarted, DiskFull */
   follow(version: number): Promise<void>
-  /** Returns the addresses that are open now. */
+  /** Returns the member addresses that are open now. */
   addresses(): readonly Address[]
-  /** Returns the content of the file. */
+  /** Returns the entries of the members file. */
   list(): readonly ProgramMember[]
-  /** Returns the list as it would be at a version without other members. `addressOf` gives the address of an endpoint. */
+  /** Returns the list for a version as if this peer were the only member. `addressOf` gives the address of an endpoint. */
   listAlone(version: number, addressOf: (endpoint: string) => string): readonly ProgramMember[]
 }
 
@@ -37,24 +37,24 @@ interface Job {
   readonly program: ProgramPlan
 }
 
-/** The members of this moment, and the folder whose file {@link membersFileName} stays current. */
+/** A snapshot of the member list, and the folder in which the peer keeps the file {@link membersFileName} up to date. */
 export interface MemberList {
   readonly folder: string
   readonly list: readonly ProgramMember[]
 }
 
-/** What one command sees of the members. */
+/** How one command gets the member list: through a read-only mount, and through placeholders. */
 interface MemberView {
   readonly read: ReadonlyArray<{ readonly from: string; readonly to: string }>
   /**
-   * Fills in the placeholders for members. A list has the members of this moment, and only the file stays current.
+   * Fills in the placeholders for members. A list in a placeholder is a snapshot, and only the members file is kept up to date.
    *
    * @throws InstarError ProcessNotStarted if the text becomes too long
    */
   readonly fill: (text: string) => string
 }
 
-/** Prepares the members for a command, if its program names them. */
+/** Returns the mount and the placeholder values that give a command the member list. Both are empty unless the program uses such a placeholder. */
 export async function viewOfMembers(job: Job, listMembers: () => Promise<MemberList | undefined>): Promise<MemberView> {
   const members = membersPlaceholdersOf(job.program).length === 0 ? undefined : await listMembers()
   if (members === undefined) return { read: [], fill: text => text }

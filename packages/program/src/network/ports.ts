@@ -1,5 +1,5 @@
-// Programs store their ports, so an endpoint keeps the port that the peer has chosen for it. The port must stay free while the program is
-// down:
+// Programs may save their port numbers in their data, so an endpoint keeps the port that the peer has chosen for it. The port must stay
+// free while the program is down:
 //
 // - The kernel must not give it to an outgoing connection, so it lies outside the ephemeral range.
 // - Another peer must not choose it, so a running peer claims it with an abstract Unix socket. Like a port, such a socket is unique in its
@@ -31,48 +31,48 @@ import * as z from 'zod'
 import { rootNamesOf, type WithImages } from '../files/roots.js'
 import { choicesFor, type EndpointBinding } from './endpoint-binding.js'
 
-/** An IP address or a name, and a port. */
+/** An IP address or a host name, and a port. */
 export interface Address {
   readonly host: string
   readonly port: number
 }
 
-/** An endpoint at this peer. The machine reaches the program at `host` and `port`. */
+/** An endpoint with its assigned address at this peer. On the machine, the program is reachable at `host` and `port`. */
 export interface BoundEndpoint extends Endpoint {
   /** Where the program listens in its private network. */
   readonly inside?: Address | undefined
   readonly host: string
   readonly port: number
   readonly binding?: EndpointBinding | undefined
-  /** Set if `port` is the endpoint's second port. */
+  /** Set if `port` is the endpoint's second port, which exists so that two overlapping releases can listen at once. */
   readonly isSecond?: true
 }
 
 /** The address at which a program listens, unless its operator binds a direct endpoint. */
 export const loopback = '127.0.0.1'
-/** These ports lie below the usual ephemeral ranges, and below the node ports of Kubernetes. */
+/** The range from which the peer chooses ports. It lies below the usual ephemeral ranges, and below the node ports of Kubernetes. */
 const [portFirst, portsCount] = [20_000, 10_000]
 const msPerPort = 250
 const fileSchema = z.record(z.string(), z.int().min(1).max(65_535))
 
 type WithNetwork = WithImages & Pick<Program, 'endpoints' | 'privateNetwork'>
 
-/** Whether the processes of a program have a network of their own. */
+/** Whether the processes of a program run in their own network namespace. */
 export function hasPrivateNetwork(program: WithNetwork): boolean {
   return program.privateNetwork === true || rootNamesOf(program).length > 0
 }
 
-/** Returns the port on which the program itself listens. */
+/** Returns the port on which the program itself listens. In a private network, it can differ from the machine's port. */
 export function portInside({ inside, port }: BoundEndpoint): number {
   return inside?.port ?? port
 }
 
-/** Whether a program has got the second ports of its endpoints. */
+/** Whether these endpoints use their second ports. Overlapping releases alternate between the first and the second ports. */
 export function hasSecondPorts(endpoints: readonly BoundEndpoint[]): boolean {
   return endpoints.some(each => each.isSecond)
 }
 
-/** Gives each endpoint of a peer's programs its port. */
+/** Assigns a port to each endpoint of a peer's programs, and reserves the ports that it has chosen. */
 export class Ports {
   readonly #path: string | undefined
   readonly #now: () => number
@@ -80,13 +80,13 @@ export class Ports {
   #chosen = new Map<string, number>()
   readonly #inTurn = pLimit(1)
 
-  /** @param path the file with the chosen ports. Without it, they last only as long as this object */
+  /** @param path the file that stores the chosen ports. If it is absent, they are kept only in memory */
   constructor(path?: string, now = Date.now) {
     this.#path = path
     this.#now = now
   }
 
-  /** Reads the ports of earlier runs, and claims them. @throws InstarError BadConfig */
+  /** Loads the ports that earlier runs have chosen, and reserves them again. @throws InstarError BadConfig */
   async start(): Promise<void> {
     const path = this.#path
     const text = path && (await onDisk(path, () => readFile(path, 'utf8').catch(unlessMissing)))
@@ -99,20 +99,19 @@ export class Ports {
         { cause }
       )
     }
-    // If another peer has taken a port in the meantime, the start of the program reports that.
+    // A failed reservation is ignored. If another peer has taken the port in the meantime, the program's start reports that.
     for (const port of this.#chosen.values()) await this.#claim(port)
   }
 
-  /** Ends the claims. */
+  /** Releases the reserved ports. */
   stop(): void {
     for (const claim of this.#claims.splice(0)) claim.close()
   }
 
   /**
-   * Returns a program's endpoints with their addresses. The operator's port comes first, then the author's, then the peer's own. In a private
-   * network, the author's port counts only inside, so that several peers of one machine can run the same image.
-   *
-   * @param isSecond gives the second ports instead of the author's and the usual ones
+   * Returns a program's endpoints with their addresses. The operator's port takes precedence, then the author's, then one that the peer
+   * chooses. In a private network, the author's port applies only inside, so that several peers of one machine can run the same image.
+   * @param isSecond selects the second ports, for an overlap, instead of the author's ports and the first ones
    * @throws InstarError ProcessNotStarted, DiskFull
    */
   bind(program: WithNetwork, values: ConfigValues, isSecond = false): Promise<readonly BoundEndpoint[]> {
@@ -134,7 +133,8 @@ export class Ports {
       for (const { authorsPort, ...each } of wanted) {
         const key = isSecond ? `${each.name}.second` : each.name
         const port = each.port ?? this.#chosen.get(key) ?? (await this.#choose(each.name, key, given))
-        // Pasta brings the callers of a direct endpoint to the program's outer address. The peer calls a container over its bridge.
+        // Loopback is not enough in two cases. Pasta forwards a direct endpoint to the program's outer address, and the peer calls a
+        // container over its bridge.
         const inside = {
           host: isDirect(each) || hasContainers(program) ? '0.0.0.0' : loopback,
           port: authorsPort ?? port
@@ -148,7 +148,7 @@ export class Ports {
   async #choose(name: string, key: string, given: ReadonlyArray<number | undefined>): Promise<number> {
     const used = new Set([...given, ...this.#chosen.values()])
     for (const port of candidatesAt(this.#now())) {
-      // Claim first, because even a short test of another peer's port could make its program fail.
+      // Reserve the port before testing it. Even a brief test bind of another peer's port could make that peer's program fail.
       if (used.has(port) || !(await this.#claim(port))) continue
       const obstacle = (await tryTcp(loopback, port)) ?? (await tryUdp(loopback, port))
       try {
@@ -173,7 +173,7 @@ export class Ports {
 
   async #claim(port: number): Promise<boolean> {
     if (process.platform !== 'linux') return true
-    // `once` reports an error of `listen`. Later errors concern connections, which a claim does not need.
+    // `once` reports an error of `listen`. Later errors concern only connections, which do not matter for a reservation.
     const claim = createServer(socket => socket.destroy()).on('error', () => undefined)
     const isOwn = await once(claim.unref().listen(`\0instar-port-${port}`), 'listening').then(
       () => true,
@@ -198,13 +198,13 @@ export async function assertFree(endpoints: readonly BoundEndpoint[]): Promise<v
   }
 }
 
-/** Warns of each endpoint that should be on loopback only, and at which the running program listens on all addresses. */
+/** Returns a warning for each endpoint that should be on loopback only, but at which the running program listens on all addresses. */
 export async function exposureWarnings(endpoints: readonly BoundEndpoint[]): Promise<string[]> {
   const warnings = []
   for (const { name, kind, host, port, inside } of endpoints) {
     if (inside !== undefined || host !== loopback) continue
     const protocol = kind === 'udp' ? 'udp' : 'tcp'
-    // Other systems have no such tables.
+    // Only Linux has these socket tables.
     const tables = await Promise.all(
       ['', '6'].map(v => readFile(`/proc/net/${protocol}${v}`, 'latin1').catch(() => ''))
     )
@@ -235,7 +235,7 @@ function tryUdp(host: string, port: number): Promise<unknown> {
   })
 }
 
-/** Returns the ports to try, in order. If this machine's ephemeral range covers the usual ports, others come first. */
+/** Returns the ports to try, in order. Ports outside this machine's ephemeral range come first, even if they lie outside the peer's usual range. */
 function candidatesAt(nowMs: number): number[] {
   const [low = 0, high = 0] = readProc('sys/net/ipv4/ip_local_port_range').split(/\s+/).map(Number)
   const turned = (first: number, count: number): number[] =>

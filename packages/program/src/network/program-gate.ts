@@ -1,12 +1,12 @@
 import { InFlightMap, mainEndpoint } from '@instar/core'
 
-/** The right to send one request straight to the running program. */
+/** Permission to send one request directly to the running program. The gate counts the request as running until the lease is released. */
 export interface ProgramLease {
   /** The program listens on this port of 127.0.0.1. */
   readonly port: number
   /** Marks the request as an open-ended stream. When the program is replaced, the peer aborts streams instead of waiting for them. */
   streaming(): void
-  /** Tells the watchdog that the program has answered. */
+  /** Reports that the program has responded, which the watchdog counts as a sign of life. */
   answered(): void
   /** Ends the lease. Further calls have no effect. */
   release(): void
@@ -15,37 +15,37 @@ export interface ProgramLease {
 /** The running program that receives requests, and the revision of its contract. */
 interface Target {
   readonly revision: number
-  /** The ports of the endpoints that accept leases, by name. */
+  /** The ports of the endpoints to which the gate passes requests, by endpoint name. */
   readonly ports: ReadonlyMap<string, number>
 }
 
 /** Where a request goes, and how the gate treats it when the program must stop. */
 interface Entry {
-  /** Default: the main endpoint. */
+  /** The endpoint that gets the request. Default: the main endpoint. */
   readonly endpoint?: string | undefined
-  /** Marks a GET or HEAD. The peer can send it again, so it does not keep other callers waiting for long. */
+  /** Marks a GET or HEAD. The peer can retry such a request, so a drain gives it only a short grace period. */
   readonly isRead?: boolean | undefined
-  /** Marks a request of the program itself. It passes while other requests finish, because they may be waiting for it. */
+  /** Marks a request that the program sends to itself. It passes even during a drain, because the running requests may be waiting for it. */
   readonly isOwn?: boolean | undefined
-  /** Asks a connection to end, because it would never end by itself. */
+  /** Called when a drain begins, to close a long-lived connection that would never end by itself. */
   readonly onDrain?: (() => void) | undefined
-  /** Returns for how long the request's upload or download has not moved. Infinity if it has neither. */
+  /** Returns how long the request's upload or download has been idle. Infinity if the request has neither. */
   readonly stillMs?: (() => number) | undefined
 }
 
 interface Request extends Entry {
   readonly onCut: () => void
   isStream: boolean
-  /** Whether the request runs at a release that has handed its new callers over to the next one. */
+  /** Whether the request is served by the old release of an overlap, which gets no new requests. */
   isLeaving: boolean
 }
 
-/** Selects all running requests, or only those at the release that is leaving. */
+/** Selects all running requests, or only those that the old (leaving) release of an overlap serves. */
 export type Requests = 'all' | 'leaving'
 
-/** How long a GET or HEAD may go on while other callers wait. It may be a long poll. */
+/** The grace period for a GET or HEAD during a drain. It is short, because the request may be a long poll while other callers wait. */
 const readDrainMs = 500
-/** A transfer that ends within this time is an ordinary request. */
+/** An upload or download that ends within this time is treated as an ordinary request. */
 const briefMs = 500
 
 /** Lets HTTP requests and TCP connections through to the running program, and queues them while the program is being replaced or restarted. */
@@ -61,7 +61,7 @@ export class ProgramGate {
   /** Counts the calls of `open` and `hold`. */
   #changes = 0
 
-  /** Returns how often programs have answered callers at an endpoint. */
+  /** Returns how many responses the programs have sent to callers at an endpoint. */
   answersAt(endpoint: string): number {
     return this.#answers.get(endpoint) ?? 0
   }
@@ -126,13 +126,13 @@ export class ProgramGate {
     this.#changes++
   }
 
-  /** Queues new requests until the next release is opened. The running ones go on at their release, which is leaving from now on. */
+  /** Queues new requests until the gate opens for the next release. Running requests continue at the old release, and are marked as leaving. */
   handOver(): void {
     this.hold()
     for (const [request] of this.#running) request.isLeaving = true
   }
 
-  /** Waits until no request, stream or connection is left at the leaving release, for at most `timeoutMs`. */
+  /** Waits until the old release of an overlap has no request, stream or connection left, for at most `timeoutMs`. */
   awaitLeaving(timeoutMs: number, signal: AbortSignal): Promise<void> {
     const left = new Set(this.#requests('leaving'))
     const isDone = (): boolean => {
@@ -145,7 +145,7 @@ export class ProgramGate {
     return this.#until(isDone, timeoutMs, signal)
   }
 
-  /** Ends the requests at the leaving release as {@link drain} does. New requests still pass. */
+  /** Drains the requests of the old release of an overlap, as {@link drain} does. New requests still pass. */
   async drainLeaving(drainMs: number): Promise<void> {
     const requests = this.#requests('leaving')
     this.#askToEnd(requests)
@@ -153,28 +153,30 @@ export class ProgramGate {
     await Promise.all([this.#end(others, drainMs), this.#end(reads, Math.min(drainMs, readDrainMs))])
   }
 
-  /** Queues new requests while `findObstacle` runs, which must not reject. If it finds none, they stay queued. */
+  /**
+   * Queues new requests while `findObstacle` runs, which must not reject. If it returns a blocker, the gate opens again. Otherwise the
+   * requests stay queued.
+   */
   async holdDuring(findObstacle: () => Promise<string | undefined>): Promise<string | undefined> {
     const target = this.#state
     this.hold()
     const changes = this.#changes
     const obstacle = await findObstacle()
-    // The program may have ended meanwhile.
+    // Reopen only if the gate is unchanged, because the program may have exited in the meantime.
     if (obstacle !== undefined && target !== 'holding' && this.#changes === changes) this.open(target)
     return obstacle
   }
 
-  /** Gives the requests that run now `drainMs` to finish. New requests still pass, and no request is aborted. */
+  /** Waits up to `drainMs` for the currently running requests to finish. New requests still pass, and no request is aborted. */
   async awaitRunning(drainMs: number, signal: AbortSignal): Promise<void> {
     const requests = this.#requests().filter(each => each.onDrain === undefined)
     await this.#ended(requests, drainMs, signal)
   }
 
   /**
-   * Waits for a moment without uploads and downloads, for at most `transfersMs`. New requests still pass, and their transfers count too.
-   * A transfer that has not moved for `drainMs` no longer counts.
-   *
-   * @param onWait runs once, if a transfer is not brief
+   * Waits until no upload or download is in progress, for at most `transfersMs`. New requests still pass, and their transfers count too. A
+   * transfer that has been idle for `drainMs` is ignored.
+   * @param onWait called once, when a transfer first outlasts `briefMs`
    */
   async awaitTransfers(
     { transfersMs, drainMs }: { readonly transfersMs: number; readonly drainMs: number },
@@ -188,14 +190,14 @@ export class ProgramGate {
       const moving = this.#requests(which).filter(each => !each.isStream && (each.stillMs?.() ?? Infinity) < drainMs)
       await this.#ended(moving, Math.min(briefMs, untilMs - performance.now()), signal)
       const left = moving.filter(each => this.#running.get(each) !== undefined)
-      // A busy program always has some brief transfers. Only the end of a long one is a reason to look again.
+      // A busy program always has some brief transfers, so the loop checks for new transfers only after it has waited for a long one.
       if (left.length === 0 && !moving.some(each => earlier.includes(each))) return
       if (earlier.length === 0 && left.length > 0) onWait()
       if (left.length > 0) earlier = left
     }
   }
 
-  /** Aborts the uploads and downloads that do not end in a moment. New requests still pass. */
+  /** Aborts the uploads and downloads that are still active after `briefMs`. New requests still pass. */
   async cutTransfers(signal: AbortSignal, which: Requests = 'all'): Promise<void> {
     const isMoving = (each: Request): boolean => !each.isStream && (each.stillMs?.() ?? Infinity) < briefMs / 2
     const transfers = this.#requests(which).filter(isMoving)
@@ -203,13 +205,13 @@ export class ProgramGate {
     if (!signal.aborted) for (const request of transfers.filter(isMoving)) this.#cut(request)
   }
 
-  /** Queues new requests and aborts streams. Gives reads a moment and other requests `drainMs` to finish, and then aborts them too. */
+  /** Queues new requests and aborts streams. Reads get a short grace period and other requests get `drainMs`, after which they are aborted too. */
   async drain(drainMs: number): Promise<void> {
     this.hold()
     this.#askToEnd(this.#requests())
     const begun = performance.now()
     this.#isDraining = true
-    // The program's own requests may be waiting already. All others begin to wait again.
+    // Wake the queued requests, because the program's requests to itself may now pass. All others are queued again.
     for (const wake of [...this.#waiting]) wake()
     await this.#end(
       this.#requests().filter(each => each.isRead !== true),

@@ -1,13 +1,14 @@
-// A private network has these openings, and no others:
+// Sets up the private network of a program. Traffic enters and leaves it only in these ways:
 //
 // - An endpoint that passes through the peer has a port on the machine's loopback. The peer relays it to the port inside.
-// - Pasta forwards the direct endpoints, and is the way out.
-// - A *door* is a loopback address inside that the peer relays to the same address on the machine. Bound databases, the members' addresses
-//   and a local DNS resolver have doors.
+// - Pasta, a user-mode network stack, forwards the direct endpoints and carries outgoing connections.
+// - A *port forward* is a loopback address inside that the peer relays to the same address on the machine. Bound databases, the members'
+//   addresses and a local DNS resolver get one.
 //
-// Each container has such a network for itself. Bridges connect them (topology.ts), and the peer calls them from the bridges' address.
+// Each container has such a network namespace of its own. Bridges connect the containers (topology.ts), and the peer calls them from the
+// bridges' gateway address.
 //
-// Without an uplink, a network has only its published endpoints, and doors to the copies of its databases.
+// Without an uplink, as in a rehearsal, a network has only its published endpoints, and port forwards to the copies of its databases.
 
 import { createSocket } from 'node:dgram'
 import { once } from 'node:events'
@@ -35,18 +36,18 @@ import { Doors, hostLines, listenInside, readOrEmpty, relayDatagrams, type Doors
 import { relay } from './sockets.js'
 import { addressOf, gateway, isInternal, listHostNames, planBridges } from './topology.js'
 
-/** The copy of a database in a rehearsal. */
+/** A temporary server with a copy of one of the program's databases, for a rehearsal. */
 export interface DatabaseCopy {
   readonly name: string
-  /** Replaces the operator's value `database.<name>`. It names a door at `port`. */
+  /** Replaces the operator's value `database.<name>`. Its URL points to `port` on the program's loopback, which is forwarded to the copy. */
   readonly binding: string
   readonly port: number
   readonly connect: () => Promise<Socket>
-  /** Starts a client that logs in to the copy as its superuser. The caller uses the streams. */
+  /** Starts a client that logs in to the copy as its superuser. The caller handles the client's standard input and output. */
   readonly startClient: (argv: readonly string[]) => Promise<RunningCommand>
 }
 
-/** Says whose network to open. */
+/** The fields of a job that are needed to open its program's network. */
 interface NetworkJob extends DoorsJob {
   readonly launcher: Pick<Launcher, 'openNamespaces' | 'sandbox'>
   readonly version: number
@@ -59,24 +60,24 @@ interface NetworkJob extends DoorsJob {
   readonly containers?: ContainerFiles | undefined
 }
 
-/** The network that the commands of one program share. It also holds the roots of their images. */
+/** The private network that the commands of one program share. Its namespaces also hold the mounted root file systems of their images. */
 export interface ProgramNetwork {
   readonly namespaces: Namespaces
   /** The port of the machine's loopback that leads to the main endpoint. */
   readonly mainPort: number | undefined
-  /** Returns the network of a container. */
+  /** Returns the network namespace of a container, or `machine` if the container uses the machine's network. */
   readonly networkOf: (process: string) => Namespaces | 'machine'
-  /** Connects to the program. It rejects while the program does not listen, which a relayed port would hide. */
+  /** Connects directly to the program, and rejects if the program is not listening. A relayed port would accept the connection even then. */
   readonly connect: (endpoint: BoundEndpoint) => Promise<Socket>
-  /** Kills the commands that still run, and waits until the ports and the roots are free. Never rejects. */
+  /** Kills the commands that still run, and waits until the ports and the root file systems are free. Never rejects. */
   readonly close: () => Promise<void>
 }
 
 const udpQuietMs = 120_000
 
 /**
- * Opens the network of a program, unless the program uses the machine's. Only one may be open for a state directory, and no files of the
- * state may move meanwhile.
+ * Opens the private network of a program. Returns undefined if the program uses the machine's network. Only one network may be open for a
+ * state directory, and the state's files must not move while it is open.
  *
  * @throws InstarError ProcessNotStarted
  */
@@ -85,20 +86,27 @@ export async function openNetwork(job: NetworkJob): Promise<ProgramNetwork | und
   return open(job, job.publish(await job.endpoints()), await rootsOf(job))
 }
 
-/** Does the same for a single command, which needs no endpoints. */
+/** Like {@link openNetwork}, but for a single command such as a migration, which needs no endpoints. */
 export async function openNetworkOfCommand(job: NetworkJob): Promise<ProgramNetwork | undefined> {
   const { program, databaseCopies, overlays = new Map() } = job
   const isNeeded = hasPrivateNetwork(program) || databaseCopies.length + overlays.size > 0
   return isNeeded ? open(job, [], await rootsOf(job)) : undefined
 }
 
-/** Finds out whether this machine allows the network of a program. Another program may run meanwhile. @throws InstarError ProcessNotStarted */
+/**
+ * Checks that this machine can set up the private network that a program needs. Another program may be running meanwhile.
+ * @throws InstarError ProcessNotStarted
+ */
 export async function assertNetworkPossible(job: NetworkJob): Promise<void> {
   await assertMachineFits(job)
   if (job.hasUplink && hasPrivateNetwork(job.program)) await (await open(job, [], new Map())).close()
 }
 
-/** Validates the addresses of a program, and the devices of these processes. It starts no process. @throws InstarError ProcessNotStarted */
+/**
+ * Checks that a program with a private network has no endpoint on a specific IPv6 address, and that the devices of these processes exist.
+ * It starts no process.
+ * @throws InstarError ProcessNotStarted
+ */
 export async function assertMachineFits(job: NetworkJob, processes = processesOf(job.program)): Promise<void> {
   if (!hasPrivateNetwork(job.program)) return
   const endpoint = (await job.endpoints()).find(each => isIPv6(each.host) && each.host !== '::')
@@ -157,7 +165,7 @@ async function open(
   return { namespaces, mainPort, networkOf, connect, close }
 }
 
-/** Returns the shared namespaces, and the networks of the containers by their addresses. */
+/** Opens the namespaces that all processes share, and the network namespaces of the containers, keyed by IP address. */
 async function openNamespaces(
   { launcher, program, hasUplink }: NetworkJob,
   endpoints: readonly BoundEndpoint[],
@@ -187,8 +195,9 @@ async function openNamespaces(
 }
 
 /**
- * Whether the peer carries a UDP endpoint itself, which hides the callers' addresses. Pasta may not open a port below 1024. Debian 12's
- * also drops the answers to callers on loopback, if the outer and the inner port differ. An internal container has no pasta.
+ * Whether the peer relays a UDP endpoint itself instead of through pasta, although that hides the callers' addresses. There are three
+ * reasons. Pasta is not allowed to open a port below 1024. Debian 12's pasta drops replies to callers on loopback if the outer and the
+ * inner port differ. A container with only internal networks has no pasta.
  */
 function isRelayed(program: ProgramPlan, endpoint: BoundEndpoint): boolean {
   if (isInternal(program, addressOf(program, endpoint.process))) return endpoint.kind === 'udp'
@@ -230,21 +239,21 @@ function toDirectPorts(endpoint: BoundEndpoint): DirectPort[] {
   return protocols.map(protocol => ({ protocol, host, port, inner: portInside(endpoint) }))
 }
 
-/** Returns the text of /etc/hosts. The processes come first, so that they hide machines with the same names. */
+/** Returns the text of /etc/hosts. The processes come first, so that they take precedence over machines with the same names. */
 function hostsOf(program: ProgramPlan, viewer?: string): string {
   const lines = [[loopback, 'localhost'], ...listHostNames(program, viewer), ['::1', 'localhost']]
   const others = hostLines().filter(([, ...aliases]) => !lines.some(([, name = '']) => aliases.includes(name)))
   return toLines([...lines, ...others, [loopback, hostname()]])
 }
 
-/** Returns the files in /etc that describe the network of a container, by their paths. */
+/** Returns the contents of a container's /etc/hostname, /etc/hosts and /etc/resolv.conf, by path. */
 export function networkFilesOf(
   { program, hasUplink }: NetworkJob,
   { name, image }: ProcessPlan,
   isOfMachine: boolean
 ): Record<string, string> {
   const { hosts = {}, hostname: ownName = hostname() } = image?.container ?? {}
-  // As under Docker, this address leads to the servers that listen on all addresses of the machine.
+  // The address for `host-gateway`. As under Docker, it reaches the servers that listen on all addresses of the machine.
   const machine = () =>
     Object.values(networkInterfaces())
       .flat()
@@ -252,7 +261,7 @@ export function networkFilesOf(
   const extra = Object.entries(hosts).map(([host, ip]) => [ip === 'host-gateway' ? (machine() ?? gateway) : ip, host])
   const first = toLines([...extra, [isOfMachine ? loopback : addressOf(program, name), ownName]])
   const resolvers = hasUplink ? readOrEmpty('/etc/resolv.conf') : ''
-  // Without a resolver, the lookup of an unknown name fails at once.
+  // A container with only internal networks gets no resolver, so that the lookup of an unknown name fails at once.
   const relayed = isInternal(program, addressOf(program, name))
     ? ''
     : `nameserver ${gateway}\n${resolvers.replace(/^nameserver.*\n?/m, '')}`

@@ -1,4 +1,4 @@
-// Carries connections and datagrams between the machine and a private network (program-network.ts).
+// Relays TCP connections and UDP datagrams between the machine and a private network (program-network.ts).
 
 import { createSocket, type Socket as UdpSocket } from 'node:dgram'
 import { readFileSync } from 'node:fs'
@@ -12,7 +12,7 @@ import { loopback, portInside, type Address, type BoundEndpoint } from './ports.
 import { relay } from './sockets.js'
 import { isInternal } from './topology.js'
 
-/** Says which doors a network needs. */
+/** The fields of a job that determine which of the machine's addresses are forwarded into a private network. */
 export interface DoorsJob {
   readonly program: ProgramPlan
   readonly values: ConfigValues
@@ -21,7 +21,7 @@ export interface DoorsJob {
 }
 
 const doorsEveryMs = 1000
-/** A program must not use up the peer's open files. */
+/** Limits the sockets of one forwarded port, so that a program cannot exhaust the peer's file descriptors. */
 const socketsPerDoorMax = 1024
 const dnsPort = 53
 const dnsAnswerMs = 10_000
@@ -32,7 +32,7 @@ export function hostLines(): string[][] {
   return lines.map(line => line.replace(/#.*/, '').trim().split(/\s+/)).filter(words => words.length > 1)
 }
 
-/** Reads a file of the machine that describes its network. */
+/** Reads a text file such as /etc/hosts, or returns an empty string if that fails. */
 export function readOrEmpty(path: string): string {
   try {
     return readFileSync(path, 'utf8')
@@ -42,7 +42,10 @@ export function readOrEmpty(path: string): string {
   }
 }
 
-/** Keeps the doors of one network up to date. Members join, and a machine gets its resolver only once it is online. */
+/**
+ * Makes the machine's local databases, member addresses and DNS resolver reachable from one private network. It updates the forwarded ports
+ * regularly, because members join, and a machine gets its resolver only once it is online.
+ */
 export class Doors {
   readonly #job: DoorsJob
   readonly #namespaces: Namespaces
@@ -54,7 +57,7 @@ export class Doors {
   #timer: NodeJS.Timeout | undefined
   #isClosed = false
 
-  /** @param bridge the address of a network that has a bridge. Its only door leads to the resolver */
+  /** @param bridge the gateway address, for the namespace that holds the containers' bridges. Only DNS is forwarded there */
   constructor(job: DoorsJob, namespaces: Namespaces, bridge?: string) {
     this.#bridge = bridge
     this.#job = job
@@ -86,12 +89,13 @@ export class Doors {
     if (text !== this.#resolverText) this.#namespaces.write('resolv.conf', text)
     this.#resolverText = text
     const resolvers = (text.match(/(?<=^nameserver\s+)\S+/gm) ?? [loopback]).map(host => ({ host, port: dnsPort }))
-    // A door would keep the program from listening on that port at all addresses. So containers ask their bridge for names.
+    // A port forward would keep the program from listening on the same port at all addresses. That is also why containers send DNS queries
+    // to their bridge instead of to loopback.
     const isPossible = ({ host, port }: Address): boolean => isLoopback(host) && !this.#ownPorts.includes(port)
     const [network, bridge] = [this.#namespaces, this.#bridge]
     const asked = bridge ? resolvers.slice(0, 1) : hasContainers(this.#job.program) ? [] : resolvers.filter(isPossible)
     const servers = bridge ? [] : [...this.#databases, ...(this.#job.members?.addresses() ?? [])].filter(isPossible)
-    // DNS queries would carry data out of an internal network.
+    // Refuse containers that have only internal networks, because their DNS queries could carry data out.
     const admit = async <T>(sender: string | undefined, open: () => T): Promise<T> =>
       bridge && isInternal(this.#job.program, sender) ? Promise.reject(new Error('its networks are internal')) : open()
     const wanted = new Map<string, () => Promise<Server | UdpSocket>>()
@@ -109,7 +113,7 @@ export class Doors {
     }
     for (const [key, door] of this.#open) if (!wanted.has(key) && this.#open.delete(key)) door.close()
     for (const [key, make] of wanted) {
-      // If the program itself has taken the address, the next round tries again.
+      // If the program itself has taken the address, the next update tries again.
       const door = this.#open.has(key) ? undefined : await make().catch(() => undefined)
       if (door !== undefined) this.#open.set(key, door)
     }
@@ -129,7 +133,7 @@ function isLoopback(host: string): boolean {
   return isIP(host) !== 0 && (host.startsWith('127.') || host === '::1')
 }
 
-/** Listens inside, and passes each connection on. */
+/** Listens at an address inside a network namespace, and relays each connection to a socket that `reach` opens. */
 export async function listenInside(
   network: Namespaces,
   { host, port }: Address,
@@ -138,7 +142,10 @@ export async function listenInside(
   return relay(Object.assign(await network.listen(host, port), { maxConnections: socketsPerDoorMax }), reach)
 }
 
-/** Passes each datagram on to `target`, and the answers back. Each sender gets a socket of `open`, until it has been quiet for `quietMs`. */
+/**
+ * Relays each UDP datagram to `target`, and the replies back to its sender. Each sender gets its own socket from `open`, which closes after
+ * `quietMs` without a datagram from that sender.
+ */
 export function relayDatagrams(
   door: UdpSocket,
   open: (sender: string) => Promise<UdpSocket>,
@@ -146,7 +153,7 @@ export function relayDatagrams(
   quietMs: number
 ): UdpSocket {
   const senders = new Map<string, { readonly socket: Promise<UdpSocket>; readonly timer: NodeJS.Timeout }>()
-  // UDP may lose any datagram.
+  // Errors are ignored, because UDP may lose any datagram anyway.
   const drop = (): void => undefined
   const end = (key = ''): void => {
     clearTimeout(senders.get(key)?.timer)

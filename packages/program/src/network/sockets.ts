@@ -1,5 +1,6 @@
-// Many protocols mark the end of their data only by the end of the connection. A relay that turned a reset into a clean end would make
-// half an upload look complete. So every relay of the peer joins and cuts its connections with these functions.
+// Relays TCP connections without hiding resets. Many protocols mark the end of their data only by closing the connection. A relay that
+// turned a reset into a clean close would make half an upload look complete. So every relay of the peer joins and aborts its connections
+// with these functions.
 
 import { readSync } from 'node:fs'
 import { Socket, type Server } from 'node:net'
@@ -16,15 +17,18 @@ interface Connection extends Duplex {
 /** How long one end may take to read the last bytes after the other end has closed. */
 const lingerMs = 60_000
 
-/** Passes bytes, clean ends and resets in both directions, with backpressure. A connection that closes without a clean end counts as reset. */
+/**
+ * Pipes two connections into each other with backpressure, and propagates half-closes and resets. A connection that closes without a clean
+ * end counts as reset.
+ */
 export function joinSockets(first: Connection, second: Connection): void {
   forward(first, second)
   forward(second, first)
 }
 
-/** Passes each connection of a server on to a connection of `reach`. */
+/** Relays each connection that a server accepts to a socket that `reach` opens. */
 export function relay(server: Server, reach: (caller: Socket) => Promise<Socket>): Server {
-  // An error of a listening server concerns only one connection.
+  // An error of a listening server affects only one connection, so it is ignored.
   server.on('error', () => undefined)
   return server.on('connection', caller => {
     Object.assign(caller, { allowHalfOpen: true }).on('error', () => undefined)
@@ -37,20 +41,21 @@ export function relay(server: Server, reach: (caller: Socket) => Promise<Socket>
 
 /** Closes a connection so that its other end gets an error. Unsent bytes are lost. */
 export function resetSocket(socket: Connection): void {
-  // While Node sends a clean end, its reset fails and leaves the socket open.
+  // While Node is sending a FIN, `resetAndDestroy` fails and leaves the socket open.
   const isEnding = socket.writableEnded && socket.writableLength === 0 && !socket.writableFinished
   if (socket instanceof Socket && !socket.pending && !isEnding) socket.resetAndDestroy()
   else socket.destroy()
 }
 
-/** Whether the event `end` stands for a reset. Call it once, during that event. */
+/** Whether the socket's `end` event was caused by a reset instead of a clean close. Call it once, during that event. */
 export function isEndedByReset(socket: Connection): boolean {
-  // Older releases of Node report a clean end if a reset arrives together with the last bytes. The kernel then still has the error.
+  // Older releases of Node report a clean end if a reset arrives together with the last bytes. The kernel still holds the error then, so a
+  // read reveals it.
   const { fd = -1 } = (socket as { _handle?: { fd?: number } | null })._handle ?? {}
   try {
     return fd < 0 ? socket.isReset === true : readSync(fd, Buffer.alloc(1)) > 0
   } catch {
-    // After a clean end, a read succeeds without bytes.
+    // A failed read means a reset: after a clean close, the read would succeed with zero bytes.
     return true
   }
 }
@@ -66,7 +71,7 @@ function forward(from: Connection, to: Connection): void {
     if (!isComplete) resetSocket(to)
     else if (!to.destroyed) to.setTimeout(lingerMs, () => resetSocket(to)).destroySoon()
   }
-  // The event `close` follows each error.
+  // Errors need no handling here, because a `close` event follows each of them.
   from.on('error', () => undefined)
   if (from.destroyed) return onClose()
   from.once('close', onClose).pipe(to, { end: false })

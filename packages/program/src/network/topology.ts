@@ -1,14 +1,14 @@
 // Decides which processes of a program reach each other, at which addresses, and under which names. As under Docker, a container reaches
-// only the members of its networks. The peer reaches every container.
+// only the containers with which it shares a network. The peer reaches every container.
 
 import { hasContainers, processesOf, type ProcessPlan, type ProgramPlan } from '@instar/core'
 import type { BridgeMember } from '@instar/sandbox'
 import { loopback } from './ports.js'
 
-/** The peer's address on each bridge. Like Docker's, it lies in 172.16.0.0/12, where applications expect their proxy. */
+/** The peer's IP address on each bridge. Like Docker's gateway, it lies in 172.16.0.0/12, where applications expect their reverse proxy. */
 export const gateway = '172.29.254.129'
 
-/** Returns the address at which the peer and the neighbours reach a process. Default: the main process. */
+/** Returns the IP address at which the peer and the program's other processes reach a process. Default: the main process. */
 export function addressOf(program: ProgramPlan, name?: string): string {
   if (!hasContainers(program)) return loopback
   const owner = findOwner(program, name)?.name
@@ -16,14 +16,17 @@ export function addressOf(program: ProgramPlan, name?: string): string {
   return gateway.replace(/\d+$/, last => `${Number(last) + 1 + index}`)
 }
 
-/** Whether an address belongs to a container that has no way out, not even to the DNS resolver. */
+/** Whether an address belongs to a container with only internal networks. Such a container has no outside access, not even to the DNS resolver. */
 export function isInternal(program: ProgramPlan, address: string | undefined): boolean {
   return processesOf(program).some(
     ({ name, image }) => image?.container?.internal === true && addressOf(program, name) === address
   )
 }
 
-/** Gives each network a bridge. @param names the containers that get a network namespace of their own */
+/**
+ * Assigns one bridge to each network, and returns the address and the bridges of each container.
+ * @param names the containers that get a network namespace of their own
+ */
 export function planBridges(program: ProgramPlan, names: readonly string[]): BridgeMember[] {
   const all = [...new Set(names.flatMap(name => listNetworks(program, name)))]
   return names.map(name => {
@@ -32,7 +35,7 @@ export function planBridges(program: ProgramPlan, names: readonly string[]): Bri
   })
 }
 
-/** Lists the host names that a process can resolve, each behind its address. Default: the main process. */
+/** Lists the host names that a process can resolve, as pairs of address and name. Default: the main process. */
 export function listHostNames(program: ProgramPlan, viewer?: string): string[][] {
   const own = listNetworks(program, viewer)
   return processesOf(program).flatMap(({ name, aliases = [], image }) => {

@@ -11,7 +11,10 @@ import { failedProbe, type Probe } from '@instar/driver'
 import type { ProgramRunner } from './program-runner.js'
 import type { Unready } from './readiness.js'
 
-/** Runs a program's `ready` check as a probe. A check that the peer could not run gives `Busy`, which is not a miss. Never throws. */
+/**
+ * Runs a program's `ready` check as a probe. If the peer could not run the check, the result is `Busy`, which does not count against the
+ * program. Never throws.
+ */
 export async function askReady(programs: Pick<ProgramRunner, 'check'>, { timeoutMs }: Probe): Promise<ProbeOutcome> {
   try {
     const unready = await programs.check(timeoutMs)

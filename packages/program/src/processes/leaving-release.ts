@@ -5,7 +5,7 @@ import type { ProgramGate } from '../network/program-gate.js'
 import type { ProgramProcesses } from './program-processes.js'
 import type { Unready } from './readiness.js'
 
-/** How long a leaving release may go on, and whether it also waits for its `settled` check. */
+/** How long the old release of an overlap may keep running, and whether its stop also waits for its `settled` check. */
 export interface Leave {
   readonly limitMs: number
   readonly mustSettle: boolean
@@ -26,14 +26,14 @@ export class LeavingRelease {
   readonly #hurry = new AbortController()
   readonly #gone: Promise<void>
 
-  /** @param onGone runs when all its processes have exited */
+  /** @param onGone called when all processes of the release have exited */
   constructor(init: LeavingInit, onGone: () => void) {
     this.processes = init.processes
     this.#mustSettle = init.mustSettle
     this.#gone = this.#leave(init).then(onGone)
   }
 
-  /** Returns a sentence for the status, while any process runs. */
+  /** Returns a sentence for `instar status` that names the processes that still run, or undefined if all have exited. */
   describe(): string | undefined {
     const jobs = this.processes.runs.flatMap(each => (each.over.aborted ? [] : each.job))
     const names = jobs.map(each => each.process.name).join(', ')
@@ -42,7 +42,10 @@ export class LeavingRelease {
     )
   }
 
-  /** Returns the failure of its `settled` check, if the release must pass that. A check that cannot run is no reason to wait. */
+  /**
+   * Returns the failure of the release's `settled` check, if the release must pass it before it stops. If the check cannot run, the result
+   * is undefined.
+   */
   async findWork(): Promise<Unready | undefined> {
     const { signal } = this.#hurry
     if (!this.#mustSettle || signal.aborted) return undefined
@@ -50,7 +53,7 @@ export class LeavingRelease {
     return [signal, ...this.processes.runs.map(each => each.over)].some(each => each.aborted) ? undefined : busy
   }
 
-  /** Ends its last requests, and waits until its processes have exited. */
+  /** Ends the grace period early: drains the remaining requests, and waits until the release's processes have exited. */
   end(): Promise<void> {
     this.#hurry.abort()
     return this.#gone
@@ -58,10 +61,10 @@ export class LeavingRelease {
 
   async #leave({ job, processes, gate, limitMs, mustSettle }: LeavingInit): Promise<void> {
     const [{ signal }, untilMs] = [this.#hurry, performance.now() + limitMs]
-    // With a `settled` check, the authors say that the workers must finish their jobs.
+    // Workers normally stop at once. If the authors have defined a `settled` check, the workers must finish their jobs first.
     const dismissing = mustSettle ? undefined : processes.workers().then(workers => processes.stop(workers))
     await gate.awaitLeaving(limitMs, signal)
-    // The last requests may have begun a job.
+    // Poll the `settled` check, because the last requests may have started a background job.
     while (performance.now() < untilMs && (await this.findWork()) !== undefined)
       await delay(settledEveryMs, undefined, { signal }).catch(() => undefined)
     await Promise.all([gate.drainLeaving(job.limits.drainMs), dismissing])

@@ -9,7 +9,7 @@ import { launch } from '../launch/launch.js'
 import { decideStopAfterSteps, findUnsure } from '../supervisor/queries.js'
 import { ProgramProcesses } from './program-processes.js'
 
-/** One command, with the release whose files it sees. */
+/** One command that converts a program's data, with the job of the release whose files it runs with. */
 export interface Migration {
   readonly job: ProgramJob
   readonly words: readonly string[]
@@ -17,7 +17,7 @@ export interface Migration {
   readonly step?: string
 }
 
-/** Returns the commands of an upgrade. @param jobOf gives the job of the new release, or of an earlier one */
+/** Lists the migration commands of an upgrade, in the order in which they run. @param jobOf gives the job of the new release, or of an earlier one */
 export function migrationsOf(
   { to, program, included = [], missing = [], isRevert }: Omit<UpgradeStep, 'transform'>,
   jobOf: (release: { readonly version: number; readonly program?: ProgramPlan | undefined }) => ProgramJob
@@ -36,25 +36,27 @@ export function migrationsOf(
   ]
 }
 
-/** Returns one of a program's commands as a list, which is empty if the program lacks it. */
+/** Returns a program's `migrate`, `reverse` or `onUpgrade` command as a list of one. The list is empty if the program has no such command. */
 export function commandOf(job: ProgramJob, name: 'migrate' | 'reverse' | 'onUpgrade'): Migration[] {
   const words = job.program[name]
   return words === undefined ? [] : [{ job, words }]
 }
 
-/** The result of the commands of an upgrade. */
+/** The result of running the migration commands of an upgrade. */
 export interface Migrated {
-  /** Processes of the new version that must not get a second start. The caller starts the others, or closes all (R25). */
+  /**
+   * Processes of the new version that still run, because a restart could interrupt their migration. The caller starts the remaining
+   * processes, or closes all (R25).
+   */
   readonly processes?: ProgramProcesses | undefined
-  /** How long the peer has waited for the first starts of other releases. */
+  /** How long the peer has waited for the first starts of intermediate releases to finish. */
   readonly waitedMs: number
 }
 
 /**
- * Runs commands on the data folder, and flushes the result to disk. The processes that start before the main process run meanwhile, because
+ * Runs migration commands on the data folder, and flushes the result to disk. The dependencies of the main process run meanwhile, because
  * one of them may be its database.
- *
- * @param target the version that gets the data. Only an upgrade with a snapshot can leave processes running
+ * @param target the version to which the data is migrated. Only an upgrade with a snapshot can leave processes running
  * @throws InstarError TransformFailed, HostFailed, DiskFull
  */
 export async function runMigrations(migrations: readonly Migration[], target: ProgramJob): Promise<Migrated> {
@@ -99,7 +101,7 @@ async function run({ job, words, step }: Migration, processes: ProgramProcesses 
   reportFailure(job, 'migration', exit)
   const how = describeProcessExit(exit)
   const subject = words === job.program.onUpgrade ? 'command of --on-upgrade' : step ? `step ${step}` : 'migration'
-  // Unlike a server, a migration gets no further try, because it may have done a part of its work.
+  // Unlike a server's start, a migration is not retried, because it may have done part of its work.
   const unsure = processes && findUnsure(processes.state, performance.now())
   const advice = unsure === undefined ? '' : ` The process ${unsure} may not have been ready: give it a health check.`
   throw new InstarError(
@@ -109,7 +111,7 @@ async function run({ job, words, step }: Migration, processes: ProgramProcesses 
   )
 }
 
-/** A step has no arguments, so it gets `{data}` as `INSTAR_DATA`, and the other placeholders likewise. */
+/** Adds the placeholders as environment variables, such as `INSTAR_DATA` for `{data}`, because a step gets no arguments. */
 function withVariables(job: ProgramJob): ProgramJob {
   const { volumes = {}, config, previous } = job.program
   const isImage = job.process.image !== undefined

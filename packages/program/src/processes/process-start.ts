@@ -18,19 +18,25 @@ export interface Launched {
   readonly check: ReadyCheck
 }
 
-/** `signMs` is the time that the peer has waited after the checks. Unless `isSure`, the process may still be starting. */
+/**
+ * How the start of a process ended. `signMs` is how long the peer waited after the readiness checks had passed. If `isSure` is false, the
+ * process may still be starting.
+ */
 type StartOutcome =
   | { readonly outcome: 'ready'; readonly isSure: boolean; readonly signMs: number }
   | { readonly outcome: 'late'; readonly unready: Unready }
   | { readonly outcome: 'exited' }
 
 const workerAdvice = 'If it is a worker, release it with --endpoint none. A server must listen on {port} or $PORT'
-/** A container that has no sign of being ready must only survive this time. */
+/** A container without a readiness check or a port counts as ready once it has run for this long. */
 const briefMs = 250
-/** A check can pass before a port opens. For example, `pg_isready` also passes for the temporary server that creates a database. */
+/**
+ * How long the peer waits for a port after the readiness check has passed. A check can pass too early: `pg_isready` also passes for the
+ * temporary server that creates a database.
+ */
 const portAfterCheckMs = 10_000
 
-/** Waits until a process is ready, has exited, or has used up its time. @throws InstarError ProcessNotStarted */
+/** Waits until a process is ready, has exited, or has reached its start timeout. @throws InstarError ProcessNotStarted */
 export async function awaitReady(launched: Launched): Promise<StartOutcome> {
   const { job, spec, command, check } = launched
   const over = new AbortController()
@@ -53,7 +59,7 @@ export async function awaitReady(launched: Launched): Promise<StartOutcome> {
   }
 }
 
-/** Returns whether the process is surely ready. */
+/** Waits for the process's additional readiness condition, such as an open port. Returns false if its readiness remains uncertain. */
 async function awaitSign({ spec, command, check }: Launched, signal: AbortSignal): Promise<boolean> {
   switch (spec.sign) {
     case 'available':
@@ -69,7 +75,7 @@ async function awaitSign({ spec, command, check }: Launched, signal: AbortSignal
   }
 }
 
-/** Whether a process listens on any port. Linux hides the ports while too many files are open. */
+/** Whether a process listens on any port. Returns false if the ports cannot be listed, such as when too many files are open. */
 export async function isListening(command: RunningCommand): Promise<boolean> {
   return (await command.ports().catch(() => [])).length > 0
 }
@@ -87,12 +93,12 @@ async function poll(isMet: () => Promise<boolean>, signal: AbortSignal, timeoutM
   return false
 }
 
-/** Names the process of a job in a message. */
+/** Names a job's process for a message, as in `process worker of version 2`. */
 export function subjectOfJob(job: ProgramJob): string {
   return subjectOf({ version: job.version, process: findProcessLabel(job) })
 }
 
-/** Describes a process that did not become ready. @param late the last result of its check, if it has used up its time */
+/** Creates the error for a process that did not become ready. @param late the last result of its readiness check, if the start timed out */
 export function toStartError(job: ProgramJob, exit: ProcessExit, late?: Unready): InstarError {
   const { once = false, readyMs = readyMsDefault, isMain } = job.process
   const how = describeProcessExit(exit)

@@ -43,11 +43,11 @@ import { checkReady, findClosedEndpoints, type ReadyCheck, type Unready } from '
 
 /** One run of a process that has become ready. */
 export interface ReadyProcess extends Launched {
-  /** Aborts when the process has ended, or is being stopped. */
+  /** Aborts when the process has exited, or is being stopped. */
   readonly over: AbortSignal
   /** Resolves only after a crash. `cause` is a sentence without a full stop. */
   readonly crashed: Promise<{ readonly cause: string; readonly isFirstStart: boolean }>
-  /** Stops this process alone. It then counts as crashed, with this cause. */
+  /** Stops only this process, which then counts as crashed with this cause. */
   readonly fail: (cause: string) => void
 }
 
@@ -56,41 +56,44 @@ interface Run extends ReadyProcess {
   readonly reportCrash: (isFirstStart: boolean) => void
   /** Whether the last `ready` check has failed, or the process has crashed. */
   isUnready: boolean
-  /** The optional endpoints that were closed at the last look. */
+  /** The optional endpoints whose ports were closed at the last check. */
   closed: readonly BoundEndpoint[]
 }
 
 /** The last launch of a process. */
 interface Attempt {
-  /** The values with which it was launched; see `inputsOf`. */
+  /** The configuration with which the process was launched; see `inputsOf`. */
   inputs?: string
   readonly killed: AbortController
-  /** Why it did not become ready. */
+  /** Why the process did not become ready. */
   error?: unknown
 }
 
-/** The name of a check of a program. Only `ready` exists for each process. */
+/** The name of one of a program's checks. Each process has a `ready` check, but only the main process has the other two. */
 export type CheckName = 'ready' | 'caughtUp' | 'settled'
 
-/** Usual checks, such as `pg_isready`, wait three seconds for an answer. */
+/**
+ * Common health checks, such as `pg_isready`, time out by themselves after three seconds. A check that fails after this long counts as no
+ * response.
+ */
 const imageCheckGivesUpMs = 2500
 
 /** Runs and checks the processes of one version. Do not call `start` or `stop` while one of them is in progress. */
 export class ProgramProcesses {
   readonly endpoints: readonly BoundEndpoint[]
   readonly network: ProgramNetwork | undefined
-  /** For the functions in supervisor/queries.ts. */
+  /** The supervisor's state, which is public so that callers can pass it to the functions in supervisor/queries.ts. */
   readonly state: SupervisorState
-  /** The longest time for which the peer has waited for a process beyond its checks. */
+  /** The longest time that the peer has waited for a process after its readiness checks had passed, such as for a port to open. */
   portWaitMs = 0
-  /** Gets each process that becomes ready. */
+  /** Called for each process that becomes ready. */
   onReady: ((process: ReadyProcess) => void) | undefined
   readonly #all: readonly ProcessPlan[]
   readonly #attempts = new Map<string, Attempt>()
   readonly #runs = new Map<string, Run>()
-  /** The operator's commands, by their process ids. */
+  /** The running commands of `instar exec`, by process id. */
   readonly #execs = new Map<number, { readonly command: RunningCommand; readonly end: AbortController }>()
-  /** All processes together must stay within the operator's limits. */
+  /** The id of the group that all these processes share, because the operator's resource limits apply to their total. */
   readonly #group = randomBytes(16).toString('hex')
   readonly #firstStart = Promise.withResolvers<FirstStartOutcome>()
   readonly #events = new EventEmitter<{ changed: [] }>().setMaxListeners(0)
@@ -106,24 +109,27 @@ export class ProgramProcesses {
     this.state = createSupervisorState(specify(job), job.upgrade === 'withSnapshot')
   }
 
-  /** Starts no process yet. Call `close` in the end. @throws InstarError ProcessNotStarted */
+  /**
+   * Checks that the ports are free and opens the program's network, but starts no process. Call `close` afterwards.
+   * @throws InstarError ProcessNotStarted
+   */
   static async open(job: ProgramJob): Promise<ProgramProcesses> {
     const endpoints = await job.endpoints()
     await assertFree(job.publish(endpoints))
     return new ProgramProcesses(job, endpoints, await openNetwork(job))
   }
 
-  /** The last run of each process that should be up, in the order of their start. It may have ended. */
+  /** The latest run of each process that should be up, in start order. A run may have ended already. */
   get runs(): readonly ReadyProcess[] {
     return this.#ordered()
   }
 
-  /** The outcome of the first start. Undefined if that start ends when the processes are ready (R25). */
+  /** The outcome of the first start in an upgrade. Undefined if the first start is over as soon as the processes are ready (R25). */
   get firstStart(): Promise<FirstStartOutcome> | undefined {
     return this.state.firstStart && this.#firstStart.promise
   }
 
-  /** Sentences for the status about optional ports that are closed. */
+  /** Warnings for `instar status` about optional endpoints whose ports are closed. */
   get warnings(): string[] {
     return this.#ordered().flatMap(({ job, closed }) =>
       closed.map(
@@ -150,60 +156,63 @@ export class ProgramProcesses {
     if (wanted === undefined) await this.remember()
   }
 
-  /** A process can crash while a later one starts. @throws InstarError HostFailed */
+  /** Checks that no process has crashed, which can happen while a later process starts. @throws InstarError HostFailed */
   assertAllRun(): Promise<void> {
     return this.#assertStarted(this.state.processes.find(each => isIn(each, 'crashed')))
   }
 
-  /** Waits until no process is in its first start. @throws InstarError HostFailed if one crashes before the program has started */
+  /**
+   * Waits until no process is in its first start, during which it may be migrating data.
+   * @throws InstarError HostFailed if a process crashes before the whole program has started
+   */
   async awaitMigrations(signal: AbortSignal): Promise<void> {
     await this.#until(() => !this.state.processes.some(isMigrating), signal)
     if (!this.state.hasStarted) await this.#assertStarted(findStartFailure(this.state))
   }
 
-  /** Stops some processes, and waits until they have exited. Each gets its own `stopMs`. The next `start` runs them again. */
+  /** Stops some processes, and waits until they have exited. Each gets its own grace period, `stopMs`. The next `start` runs them again. */
   async stop(names: readonly string[]): Promise<void> {
     const { state } = this
     this.resume()
     this.#send({ event: 'stop', names })
     await this.#until(() => !isBusy(state) && !state.execs.some(each => names.includes(each.name)))
-    // This ends the runs of processes that had finished.
+    // A process that had finished its work needs no stop, but its run must still be marked as over.
     for (const name of names) this.#runs.get(name)?.terminate()
   }
 
-  /** Stops all processes, and frees their ports and roots. */
+  /** Stops all processes, and frees their ports and root file systems. */
   async close(): Promise<void> {
     await this.stop(this.#all.map(each => each.name))
     await this.network?.close()
   }
 
-  /** Stores which ports are open, so that later starts wait for them. Never rejects. */
+  /** Records which ports the processes have opened, so that later starts can wait for them. Never rejects. */
   async remember(): Promise<void> {
     const { history, version, program } = this.#job
     if (this.#all.length > 1 || hasContainers(program)) history?.store(version, await this.#observe())
   }
 
-  /** Names the processes that were launched with other values than `job` has. */
+  /** Lists the names of the processes that were launched with a configuration that differs from that of `job`. */
   outdatedBy(job: ProgramJob): string[] {
     return this.#all
       .filter(process => this.#attempts.get(process.name)?.inputs !== inputsOf({ ...job, process }))
       .map(each => each.name)
   }
 
-  /** Names the processes that no request can need: they have no port, and none with a port depends on them. */
+  /** Lists the names of the processes that no request can need: they have no port, and no process with a port depends on them. */
   async workers(): Promise<string[]> {
     const servers = [...(await this.#observe())].flatMap(([process, { listens }]) => (listens ? process : []))
     return this.#all.filter(each => !withDependencies(servers, this.#all).includes(each)).map(each => each.name)
   }
 
-  /** Starts a command of the operator beside a process, or in its container. The stop of that process aborts `end`, and kills the command. */
+  /** Starts a command of `instar exec` beside a process, or in its container. Stopping that process aborts `end`, and kills the command. */
   async exec(
     job: ProgramJob,
     words: readonly string[],
     terminal: TerminalSize | undefined,
     end: AbortController
   ): Promise<RunningCommand> {
-    // The peer is copying the last changes.
+    // Wait while the program is suspended, because the peer is then copying the last changes of its files.
     while (this.isSuspended) await delay(20)
     const { name } = job.process
     const run = this.#runs.get(name)
@@ -220,7 +229,7 @@ export class ProgramProcesses {
     return command
   }
 
-  /** Kills the operator's commands. @param why continues a sentence: "The peer has ended the command, because …" */
+  /** Kills the commands of `instar exec`. @param why continues a sentence: "The peer has ended the command, because …" */
   async endExecs(why: string, ids = [...this.#execs.keys()]): Promise<void> {
     for (const { command, end } of ids.flatMap(id => this.#execs.get(id) ?? [])) {
       end.abort(why)
@@ -241,14 +250,14 @@ export class ProgramProcesses {
     return this.#ordered().some(each => each.command.isSuspended)
   }
 
-  /** Runs a check. Of several failures, it returns that of the process which starts first, because this may have caused the others. */
+  /** Runs a check. If several processes fail it, returns the failure of the first in start order, because that one may have caused the others. */
   async check(name: CheckName, timeoutMs: number, signal: AbortSignal): Promise<Unready | undefined> {
     const runs = this.#ordered().filter(each => name === 'ready' || each.job.process.isMain)
     const results = await Promise.all(runs.map(each => this.#check(each, name, timeoutMs, signal)))
     return results.find(each => each !== undefined)
   }
 
-  /** Runs the `ready` check of one process. @throws if the result says nothing about this process */
+  /** Runs the `ready` check of one process. @throws if the result is inconclusive, such as while the program is suspended or a dependency is down */
   async checkAlone({ spec, over }: ReadyProcess): Promise<Unready | undefined> {
     const run = this.#ordered().find(each => each.spec === spec)
     if (run === undefined) return undefined
@@ -272,7 +281,7 @@ export class ProgramProcesses {
     this.#events.emit('changed')
   }
 
-  /** Begins an effect. Its result reaches the supervisor in a later call of `#send`. */
+  /** Starts an effect of the supervisor. Its result reaches the supervisor as an event, in a later call of `#send`. */
   #perform(effect: SupervisorEffect): void {
     switch (effect.effect) {
       case 'launch':
@@ -296,7 +305,7 @@ export class ProgramProcesses {
     while (!isMet()) await once(this.#events, 'changed', { signal })
   }
 
-  /** Launches a process, and reports how its start ends. Never rejects. */
+  /** Launches a process, and tells the supervisor whether it became ready. Never rejects. */
   async #launch(spec: ProcessSpec): Promise<void> {
     const { name } = spec
     const job = this.#jobFor(name)
@@ -364,9 +373,10 @@ export class ProgramProcesses {
     void command.exited.then(result => {
       exit = result
       this.#send({ event: 'exited', name, isSuccess: exit.code === 0 })
-      // A rollback stops a frozen process, and `instar why` must then show its output too.
+      // Report the output of any unready process, not only of a crashed one. If a rollback stops a frozen process, `instar why` must show
+      // its output too.
       if (run.isUnready) reportFailure(job, 'program', exit)
-      // The program lacks nothing if the work is done, so such a run lasts until its stop.
+      // A process that has finished its work does not count as down, so its run stays open until the process is stopped.
       if (!this.#hasFinished(name)) over.abort()
     })
     this.#runs.set(name, run)
@@ -413,7 +423,7 @@ export class ProgramProcesses {
     const { process, program } = job
     const { network } = this
     const inside = hasContainers(process) ? command : undefined
-    // The path of `caughtUp` or `settled` belongs to the main endpoint, even if another process listens there.
+    // The URL path of a `caughtUp` or `settled` check is always requested at the main endpoint, even if another process listens there.
     const endpoints = this.endpoints.flatMap(each => {
       if (listensAt(process, each)) return each
       return name !== 'ready' && each.name === mainEndpoint ? { ...each, ready: undefined } : []

@@ -32,28 +32,28 @@ import { ProgramProcesses, type CheckName, type ReadyProcess } from './program-p
 import type { Watchdog } from './program-watchdog.js'
 import type { Unready } from './readiness.js'
 
-/** A time in which all processes of a program run. */
+/** One run of a program. It lasts from the moment when all its processes are up until one of them exits. */
 export interface RunningProgram {
   readonly job: ProgramJob
   readonly processes: ProgramProcesses
-  /** The port at which a host reaches the main endpoint. */
+  /** The port at which the host process, which runs the translators, reaches the main endpoint. */
   readonly port: number | undefined
-  /** Aborts when a process has ended, or is being stopped. */
+  /** Aborts when any process has exited, or is being stopped. */
   readonly over: AbortSignal
 }
 
 interface Current extends RunningProgram {
   readonly key: string
   readonly end: () => void
-  /** Aborts when the next release has taken over. The watchdog then leaves this one alone. */
+  /** Aborts when the next release of an overlap has taken over. The watchdog then stops checking this release. */
   readonly replaced: AbortController
 }
 
 type Starting = Pick<Current, 'key' | 'processes' | 'replaced'>
 
-/** The next release, while the current one still serves. */
+/** The next release of an overlap, which starts while the current release still serves. */
 interface Beside {
-  /** The state of the current release. */
+  /** The name of the state on which the current release runs. */
   readonly currentSpace: string
   ready?: Current
 }
@@ -61,27 +61,27 @@ interface Beside {
 /**
  * Starts and stops the program of one environment. Call one method at a time.
  *
- * During an overlap, a second release runs: first the next one *beside* the current one, and after `handOver` the *leaving* one. Only the
- * current release takes new callers, is checked, and can crash.
+ * During an overlap, two releases run. First the next release starts *beside* the current one. After `handOver`, it is the current one, and
+ * the old release is *leaving*. Only the current release gets new requests and health checks, and only its exit counts as a crash.
  */
 export class ProgramRunner {
   readonly gate = new ProgramGate()
   readonly environment: Environment
-  /** Runs before a program starts, and when its configuration changes, so that the peer's listeners can follow. */
+  /** Called before a program starts and when its configuration changes, so that the peer can update its listeners. */
   onEndpoints: ((program: ProgramPlan, endpoints: readonly BoundEndpoint[]) => Promise<void>) | undefined
-  /** Runs when a process has ended. `isMissing` says whether the program still lacks it, and was not stopped by the peer. */
+  /** Called when a process has crashed. `isMissing` returns whether that process is still down, and the peer has not stopped the program. */
   onEnded: ((exit: Pick<ServiceExit, 'cause' | 'process' | 'crash'>, isMissing: () => boolean) => void) | undefined
-  /** Runs when the leaving release has ended. */
+  /** Called when the old release of an overlap has exited. */
   onLeft: (() => void) | undefined
   /** Set while a rehearsal uses the unfinished snapshots of this version. */
   rehearsal: { readonly version: number; readonly end: AbortController; readonly ended: Promise<unknown> } | undefined
   readonly #watchdog: Watchdog | undefined
-  /** The verified folders of bundles. They are not verified again while calls wait. */
+  /** Caches the folders of verified bundles, so that a switch need not verify them again while calls wait. */
   readonly #folders = new Map<string, string>()
   #current: Current | undefined
   #beside: Beside | undefined
   #leaving: LeavingRelease | undefined
-  /** The plan whose callers were let through last. */
+  /** The plan for which the gate was last opened. */
   #released: HostPlan | undefined
   /** The processes that the operator wants to restart. */
   readonly #restarts: string[] = []
@@ -91,17 +91,17 @@ export class ProgramRunner {
     this.#watchdog = watchdog
   }
 
-  /** The program that was started last, unless the peer has stopped it. It may have ended by itself. */
+  /** The program that was started last, or undefined if the peer has stopped it. It may have exited by itself. */
   get started(): RunningProgram | undefined {
     return this.#current
   }
 
-  /** The program that runs now. */
+  /** The current program, if all its processes are running. */
   get running(): RunningProgram | undefined {
     return this.#current?.over.aborted === false ? this.#current : undefined
   }
 
-  /** A sentence for the status, while the release before an overlap still runs. */
+  /** A sentence for `instar status`, while the old release of an overlap still runs. */
   get leavingWords(): string | undefined {
     return this.#leaving?.describe()
   }
@@ -111,12 +111,12 @@ export class ProgramRunner {
     return this.#current !== undefined && hasSurvivors(this.#current.processes.state)
   }
 
-  /** Whether all processes run to which the peer passes callers. */
+  /** Whether all processes that receive requests through the peer are running. */
   get takesCalls(): boolean {
     return this.#current !== undefined && takesCalls(this.#current.processes.state)
   }
 
-  /** Describes the commands of one version, with the limits of a plan. */
+  /** Creates the job that runs the commands of one version, with the given limits and configuration values. */
   jobOf(
     { version, program }: Pick<ObjectPlan, 'version'> & { readonly program: ProgramPlan },
     { limits, values, signal }: Pick<ProgramJob, 'limits' | 'values' | 'signal'>
@@ -147,11 +147,14 @@ export class ProgramRunner {
     return () => this.environment.bindEndpoints(program, values, isSecond)
   }
 
-  /** Does the slow work for a plan, and checks the new ports of `job`, while the running program still serves. */
+  /**
+   * Does the slow work of a switch in advance, while the running program still serves. It verifies the plan's bundles, prepares its
+   * containers, and checks that the new ports of `job` are free.
+   */
   async prepare(plan: HostPlan, job: ProgramJob): Promise<void> {
     for (const bundle of programsOfPlan(plan).flatMap(bundlesOfProgram))
       this.#folders.set(bundle, await this.environment.folderOf(bundle))
-    // The running program is not stopped for one that this machine cannot start.
+    // Check this first, so that the running program is not stopped for a version that this machine cannot start.
     if (this.running?.job.version !== job.version) await assertNetworkPossible(job)
     await job.containers?.prepare(programsOfPlan(plan), job.folderOf)
     await this.#current?.processes.remember()
@@ -168,12 +171,11 @@ export class ProgramRunner {
   }
 
   /**
-   * Brings the running program to a job of the same version. It starts the processes that are down, and restarts those that are marked or
-   * read a changed value. The listeners get the present bindings.
-   *
-   * @param beforeStop runs before any process stops
-   * @returns false if the program must start as a whole instead
-   * @throws InstarError if a process does not get ready. The others keep running
+   * Reconciles the running program with a job of the same version. It starts the processes that are down, and restarts those that are
+   * marked or whose configuration has changed. The peer's listeners get the current bindings.
+   * @param beforeStop called before any process stops
+   * @returns false if the whole program must be started instead
+   * @throws InstarError if a process does not become ready. The others keep running
    */
   async reconcile(wanted: ProgramJob, beforeStop?: () => Promise<void>): Promise<boolean> {
     const [current, marked] = [this.#current, this.#restarts.splice(0)]
@@ -214,7 +216,10 @@ export class ProgramRunner {
     }
   }
 
-  /** Brings the files of a state into the data folder and the volumes. It first stops a program that runs on other files. Releases that overlap use none of those files. */
+  /**
+   * Moves the files of a state into the data folder and the volumes. It first stops a program that runs on other files, except during an
+   * overlap, because overlapping releases use none of those files.
+   */
   async occupy(occupation: Occupation, signal: AbortSignal): Promise<void> {
     const { stateDirectory, volumes, parts } = this.environment
     if (isOccupant(stateDirectory, occupation.space) && volumes?.mustRestore(occupation.space) !== true) return
@@ -230,7 +235,10 @@ export class ProgramRunner {
     }
   }
 
-  /** Prepares the files of a state for the commands of `job`. No program may run. @param isLeft if the state only gets its snapshot */
+  /**
+   * Prepares the files of a state for the commands of `job`. No program may be running.
+   * @param isLeft true if the upgrade only takes a snapshot of this state, so that the containers need no preparation
+   */
   async enter(job: ProgramJob, space: string, isLeft = false): Promise<void> {
     await this.occupy({ space }, job.signal)
     await enterVolumes(job, space)
@@ -239,7 +247,7 @@ export class ProgramRunner {
   }
 
   /**
-   * Starts the program on a state, and waits until it is ready. Callers wait until `release`.
+   * Starts the program on a state, and waits until it is ready. Requests are queued until `release` is called.
    *
    * @param migrated the result of the migrations that have just run on that state
    * @throws InstarError
@@ -269,11 +277,10 @@ export class ProgramRunner {
   }
 
   /**
-   * Starts the next release on the other ports, and waits until it is ready. The current release keeps serving. Call `handOver` or
-   * `stopBeside` in the end, also after a failure.
-   *
-   * @param spaces the state of the current release, and the one that the roots of the next release get
-   * @param isUpgrade whether its `onUpgrade` runs first
+   * Starts the next release of an overlap on the alternate ports, and waits until it is ready. The current release keeps serving. Call
+   * `handOver` or `stopBeside` afterwards, also after a failure.
+   * @param spaces the state of the current release, and the state to which the root file systems of the next release will belong
+   * @param isUpgrade whether the next release's `onUpgrade` command runs first
    * @throws InstarError
    */
   async startBeside(
@@ -301,7 +308,7 @@ export class ProgramRunner {
     await beside.ready.processes.assertAllRun()
   }
 
-  /** Brings the files and the databases to the state on which the release from `startBeside` will serve. */
+  /** Prepares the files and the databases of the state on which the release from `startBeside` will serve. */
   async enterBeside(space: string): Promise<void> {
     invariant(this.#beside?.ready !== undefined, 'a release was started beside the current one')
     const job = withoutSignal(this.#beside.ready.job)
@@ -309,7 +316,10 @@ export class ProgramRunner {
     await this.enterWithDatabases(job, space)
   }
 
-  /** Makes the release from `startBeside` the current one. New callers wait until `release`. The old release ends in the background. */
+  /**
+   * Makes the release from `startBeside` the current one. New requests are queued until `release` is called. The old release drains and
+   * stops in the background.
+   */
   async handOver(leave: Leave): Promise<void> {
     const [old, next] = [this.#current, this.#beside?.ready]
     invariant(old !== undefined && next !== undefined, 'two releases run')
@@ -329,12 +339,12 @@ export class ProgramRunner {
     })
   }
 
-  /** Ends the last requests of the leaving release, if there is one, and waits until its processes have exited. */
+  /** Drains the old release of an overlap, if there is one, and waits until its processes have exited. */
   async endLeaving(): Promise<void> {
     await this.#leaving?.end()
   }
 
-  /** Stops the release from `startBeside`, if there is one. It has had no callers. */
+  /** Stops the release from `startBeside`, if there is one. That release has served no requests, so it needs no drain. */
   async stopBeside(): Promise<void> {
     const beside = this.#beside
     if (beside === undefined) return
@@ -342,12 +352,12 @@ export class ProgramRunner {
     await beside.ready?.processes.close()
     const job = this.#current?.job
     this.environment.volumes?.spare(job?.program)
-    // This undoes what the start has written into its roots. After a failure, the next start of any release does that.
+    // This undoes what the stopped release has written into its root file systems. If that fails, the next start of any release undoes it.
     if (job !== undefined) await enterVolumes(withoutSignal(job), beside.currentSpace).catch(() => undefined)
     this.environment.volumes?.spare()
   }
 
-  /** Like `enter`, and also brings the own databases to the state. */
+  /** Like {@link enter}, but also brings the program's own (not shared) databases to that state. */
   async enterWithDatabases(job: ProgramJob, space: string): Promise<void> {
     await this.enter(job, space)
     await withinLimit(job, async limited => databasesOf(limited)?.enter(space))
@@ -396,17 +406,17 @@ export class ProgramRunner {
     void this.#watchdog?.watch({ ...watched, answers, check }, AbortSignal.any([over, replaced.signal]))
   }
 
-  /** Lets the waiting requests through to the running program. */
+  /** Opens the gate, so that the queued requests reach the running program. */
   release(plan: HostPlan): void {
     const { object, past, future } = (this.#released = plan)
-    // An interceptor must see all calls, so they go through its host.
+    // An interceptor must see all calls to the main endpoint, so these go through its host process instead of directly to the program.
     const isIntercepted = [...past, ...future].some(each => each.model === 'interceptor')
     const passed = this.#current?.processes.endpoints.filter(({ name }) => !isIntercepted || name !== mainEndpoint)
     if (passed === undefined || !this.takesCalls) return
     this.gate.open({ revision: object.revision, ports: new Map(passed.map(({ name, port }) => [name, port])) })
   }
 
-  /** Holds new requests, lets the running ones end, and waits until all processes of the program have exited. */
+  /** Queues new requests, drains the running ones, and waits until all processes of the program have exited. */
   async stop(): Promise<void> {
     await Promise.all([this.#stopCurrent(), this.stopBeside(), this.endLeaving()])
   }
@@ -426,10 +436,9 @@ export class ProgramRunner {
   }
 
   /**
-   * Runs a check of the running program. Returns undefined if the program passes, or has no such check. The `settled` check also asks
-   * the leaving release, because the next switch would end its work.
-   *
-   * @throws if the check says nothing about the program, for example because the peer has suspended or stopped it
+   * Runs a check of the running program. Returns undefined if the program passes, or has no such check. The `settled` check also runs at
+   * the old release of an overlap, because the next switch would interrupt its work.
+   * @throws if the result is inconclusive, for example because the peer has suspended or stopped the program
    */
   async check(timeoutMs = readyCheckMs, name: CheckName = 'ready'): Promise<Unready | undefined> {
     const busy = name === 'settled' ? await this.#leaving?.findWork() : undefined
@@ -444,17 +453,17 @@ export class ProgramRunner {
   }
 }
 
-/** Returns the plan for a host whose calls go to a running program. */
+/** Adds the port of the running program to a plan, so that the host process can forward calls to the program. */
 export function withPort(plan: HostPlan, program: RunningProgram | undefined): HostPlan {
   return { ...plan, object: { ...plan.object, ...defined({ port: program?.port }) } }
 }
 
-/** Returns the own databases of a job, if its environment has any. */
+/** Returns the object that saves and restores a job's own (not shared) databases. Undefined if the environment has no folder for dumps. */
 export function databasesOf(job: ProgramJob): Databases | undefined {
   return job.databases === undefined ? undefined : new Databases(job.databases, job)
 }
 
-/** The signal of a running program's job belongs to the switch that has started it. */
+/** Returns the job with a signal that never aborts. The original signal belongs to the switch that started the program. */
 function withoutSignal(job: ProgramJob): ProgramJob {
   return { ...job, signal: new AbortController().signal }
 }
@@ -463,7 +472,7 @@ function canAnswer({ processes, over }: RunningProgram): boolean {
   return !processes.isSuspended && !over.aborted
 }
 
-/** Describes what all processes share. If the key changes, the whole program must restart. */
+/** Serializes the settings that all processes share, such as addresses and volume bindings. If the key changes, the whole program must restart. */
 async function keyOf({ version, program, values, volumes, endpoints }: ProgramJob): Promise<string> {
   const addresses = (await endpoints()).map(({ host, port }) => [host, port])
   const config = requiredConfigOf({ ...program, config: [] }).map(name => values[name])

@@ -5,34 +5,37 @@ import type { Unready } from './readiness.js'
 /** A running process of a program, as the watchdog sees it. */
 export interface Watched {
   readonly version: number
-  /** Absent if the program has only one process. */
+  /** The name of the process. Absent if the program has only one process. */
   readonly process?: string | undefined
-  /** A cluster member is never restarted, because its cluster may be the reason why it does not answer. */
+  /** Whether the program is a node of a cluster. The watchdog never restarts such a program, because the cluster may be why it does not respond. */
   readonly isReplicated: boolean
-  /** Runs the `ready` check. Rejects if the peer could not check, which says nothing about the program. */
+  /** Runs the `ready` check. Rejects if the peer could not run the check, which does not count against the program. */
   readonly check: () => Promise<Unready | undefined>
-  /** Returns how many answers the program has given to callers so far. */
+  /** Returns how many responses the program has sent to callers so far. */
   readonly answers: () => number
   readonly restart: (cause: string) => void
 }
 
 export interface WatchdogInit {
-  /** A program is restarted after this long without any answer. */
+  /** The watchdog restarts a process that has not responded at all for this long. */
   readonly silenceMs: number
-  /** Runs when `problem` has changed. */
+  /** Called when `problem` has changed. */
   readonly onChange: (problem: string | undefined) => void
 }
 
-/** With the default `silenceMs`, the watchdog checks every five seconds. */
+/** The number of checks within `silenceMs`. With the default `silenceMs`, the watchdog checks every five seconds. */
 const checksPerSilence = 12
-/** One missed check is not enough, because the peer itself may have been stalled. */
+/** The watchdog reacts only after this many failed checks in a row. One is not enough, because the peer itself may have been stalled. */
 const missesMin = 2
-/** Each restart doubles the allowed silence, up to this factor. */
+/** The restart backoff: each restart doubles the time for which a process may be unresponsive, up to this factor. */
 const backOffMax = 16
-/** The back-off ends after this many passed checks in a row. */
+/** The restart backoff is reset after this many passed checks in a row. */
 const recoveredChecks = 120
 
-/** Repeats the `ready` check of each process of the running program. Reports one that is not ready, and restarts one that does not answer at all. */
+/**
+ * Polls the `ready` check of each process of the running program. Reports a process that is not ready, and restarts one that does not
+ * respond at all.
+ */
 export class Watchdog {
   readonly #init: WatchdogInit
   readonly #restarts = new Map<Watched['process'], number>()
@@ -42,7 +45,7 @@ export class Watchdog {
     this.#init = init
   }
 
-  /** Sentences for the operator, while a process is not ready. */
+  /** A message for the operator about the processes that are not ready, or undefined if all are ready. */
   get problem(): string | undefined {
     return this.#problems.size === 0 ? undefined : [...this.#problems.values()].join(' ')
   }

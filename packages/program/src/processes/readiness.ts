@@ -1,4 +1,4 @@
-// The health check of a program and its endpoints. The start, the rehearsal, the trial's default probe and the watchdog all use it.
+// The readiness check of a program and its endpoints. A program's start, the rehearsal, the trial's default probe and the watchdog all use it.
 
 import { addAbortListener, once } from 'node:events'
 import { get, type IncomingMessage } from 'node:http'
@@ -27,37 +27,40 @@ interface Checked extends BoundEndpoint {
 export interface ReadyCheck extends Pick<ProgramPlan, 'ready'> {
   /** The name of the check in messages. Default: `ready`. */
   readonly name?: string
-  /** The least time that each check gets, if the operator has raised the limits. */
+  /** The minimum timeout of each check, if the operator has raised the limits. */
   readonly checkMs?: number | undefined
-  /** The checks of images give up by themselves. So a command that fails only after this time counts as unanswered. */
+  /** An image's health check has a timeout of its own. So a check command that fails only after this long counts as no response from the program. */
   readonly givesUpMs?: number | undefined
   readonly endpoints: readonly Checked[]
-  /** The names of the endpoints that may be closed. */
+  /** The names of the optional endpoints, which the check skips because they may be closed. */
   readonly skipped?: readonly string[]
-  /** Lists the open ports. With it, the peer makes no empty TCP connections, for which MariaDB and sshd ban a caller that is not local. */
+  /**
+   * Lists the ports on which the process listens. The check then needs no empty TCP connections, for which MariaDB and sshd ban a client
+   * that is not local.
+   */
   readonly ports?: (() => Promise<readonly number[]>) | undefined
   /** Starts a command with the program's folder, placeholders and environment. */
   readonly launch: (words: readonly string[]) => Promise<RunningCommand>
 }
 
-/** The result of a check that has failed. */
+/** The result of a readiness check that has failed. */
 export interface Unready {
   readonly words: string
-  /** True if the program gave no answer at all. False if it answered that it is not ready. */
+  /** True if the program did not respond at all. False if it responded that it is not ready. */
   readonly isSilent: boolean
-  /** The status of an HTTP answer. */
+  /** The status code, if the check got an HTTP response. */
   readonly status?: number
   /** The process that has failed the check, if the program has several. */
   readonly process?: string | undefined
 }
 
-/** The whole answer of gRPC's health service for the state SERVING: its only field, with the value 1. */
+/** The encoded response of gRPC's health service for the state SERVING: its only field, with the value 1. */
 const serving = Buffer.from([0x08, 0x01])
 const loopbackOf: Readonly<Record<string, string>> = { '0.0.0.0': loopback, '::': '::1' }
 const machineFaults = new Set<unknown>(['EMFILE', 'ENFILE', 'ENOMEM', 'ENOBUFS', 'EADDRNOTAVAIL'])
 
 /**
- * Runs the checks of a program once, and returns the first failure. A check counts as unanswered after `timeoutMs`, or if `signal` aborts.
+ * Runs the checks of a program once, and returns the first failure. A check fails as unresponsive after `timeoutMs`, or if `signal` aborts.
  *
  * @throws InstarError ProcessNotStarted if the peer could not run the check, for example because it has too many open files
  */
@@ -101,7 +104,7 @@ function* stepsOf({
       yield signal => (path === 'grpc' ? checkGrpc(endpoint, signal) : checkPath(endpoint, path, signal))
     if (paths.length === 0 && endpoint.kind !== 'udp') yield signal => checkPort(endpoint, signal, ports)
   }
-  // Commands run only once the ports are open. Otherwise their failure would look like an answer of the program.
+  // Check commands run only after the ports are open. Otherwise their failure to connect would be mistaken for a response of the program.
   for (const { ready: words, name: owner } of endpoints)
     if (Array.isArray(words))
       yield async signal => checkCommand(`the check of its endpoint ${owner}`, await launch(words), givesUpMs, signal)
@@ -116,22 +119,23 @@ export async function untilReady(check: ReadyCheck, signal: AbortSignal): Promis
   do {
     const unready = await checkReady(check, readyCheckMs, signal)
     if (unready === undefined) return undefined
-    // An answer explains more than the silence of a check that was cut short.
+    // If the abort has cut this check short, keep the earlier result, which explains the failure better.
     if (last === undefined || !signal.aborted) last = unready
-    // Callers are waiting. A closed port costs little to ask, so its polls add only 1 % to the program's start time. Others add 5 %.
+    // The poll interval is short, because callers are waiting. Polling a closed port is cheap, so its interval is 1 % of the time waited so
+    // far. For other failures, it is 5 %.
     const waitedMs = performance.now() - begun
     await delay(Math.min(250, unready.isSilent ? 2 + waitedMs / 100 : 5 + waitedMs / 20))
   } while (!signal.aborted)
   return last
 }
 
-/** Whether the main endpoint answers `GET /` with the status 503. */
+/** Whether the main endpoint responds to `GET /` with the status 503. */
 export async function isUnavailable({ endpoints, launch }: ReadyCheck, signal: AbortSignal): Promise<boolean> {
   const main = endpoints.filter(each => each.name === mainEndpoint && each.kind === 'http' && each.ready === undefined)
   return (await checkReady({ endpoints: main, ready: '/', launch }, 1000, signal))?.status === 503
 }
 
-/** Returns those of the named endpoints that accept no connection. One that the peer cannot check counts as open. */
+/** Returns the named endpoints that accept no connection. An endpoint that the peer cannot check counts as open. */
 export async function findClosedEndpoints(
   { endpoints, ports }: ReadyCheck,
   names: readonly string[]
@@ -149,7 +153,7 @@ async function checkPath(endpoint: Checked, path: string, signal: AbortSignal): 
   try {
     const socket = await connectTo(endpoint, signal)
     const request = get({ host: loopbackOf[host] ?? host, port, path, signal, createConnection: () => socket })
-    // `once` reports errors before the response. Later errors do not change its status.
+    // `once` reports errors that occur before the response. Later errors are ignored, because they do not change its status.
     request.on('error', () => undefined)
     const [response] = (await once(request, 'response', { signal })) as [IncomingMessage]
     const { statusCode = 0 } = response.resume()
@@ -191,7 +195,8 @@ async function checkPort(
 async function connectTo(endpoint: Checked, signal: AbortSignal): Promise<Socket> {
   const { host, port } = endpoint
   const connecting = endpoint.connect?.(endpoint)
-  // The port of a frozen program stops accepting connections once its queue is full.
+  // Close a connection that succeeds only after the abort. Connecting can hang, because a frozen program's port stops accepting once its
+  // backlog is full.
   void connecting?.then(
     late => signal.aborted && late.destroy(),
     () => undefined

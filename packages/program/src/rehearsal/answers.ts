@@ -13,9 +13,8 @@ export interface Comparison {
 }
 
 /**
- * Compares a query's answer from before the upgrade with its answer after the rollback.
- *
- * @param control - a second answer from before the upgrade. Parts that already differ between `before` and `control`, such as times, are
+ * Compares a query's result from before the upgrade with its result after the rollback.
+ * @param control - a second result from before the upgrade. Parts that already differ between `before` and `control`, such as times, are
  *   ignored.
  */
 export function compare(before: unknown, control: unknown, after: unknown, path = ''): Comparison {

@@ -1,5 +1,6 @@
-// A rehearsal gets a copy of each own PostgreSQL database, in a temporary server. That server has a sandbox and a network of its own, so it
-// outlasts the programs of the rehearsal, and reaches nothing. The programs reach it through a door (program-network.ts).
+// A rehearsal gets a copy of each of the program's own (not shared) PostgreSQL databases, in a temporary server. That server has a sandbox
+// and a network of its own, so it outlasts the programs of the rehearsal, and cannot connect to anything. The programs reach it through a
+// port forward (program-network.ts).
 //
 // The server gets the roles, the locale and the main settings of the real one, but no password. Its output is never logged, because errors
 // quote the values of statements.
@@ -26,13 +27,13 @@ interface Copy extends DatabaseCopy {
   server?: RunningCommand
 }
 
-/** The answer to `describeServer`. */
+/** The result of the query `describeServer` at the real database server. */
 interface RealServer extends Readonly<Record<'user' | 'database' | 'roles' | 'settings', string>> {
   readonly major: number
   readonly bytes: number
 }
 
-/** The data of one rehearsal. Only this file changes `databaseCopies`, which begins empty. */
+/** The copied files and databases of one rehearsal. `databaseCopies` starts empty, and only this module changes it. */
 export interface CopiedData {
   /** The state directory of the copy. */
   readonly stateDirectory: string
@@ -40,12 +41,12 @@ export interface CopiedData {
 }
 
 const serverPort = 5432
-/** The port of a door, if the real server has no port on the loopback. */
+/** The loopback port at which a program reaches a database copy, unless the real server has a loopback port to reuse. */
 const doorPortDefault = 25_432
-/** The size of an empty server with its write-ahead log. */
+/** The disk space of an empty PostgreSQL server with its write-ahead log. */
 const serverBytes = 200 * 1024 * 1024
 
-/** Says why a rehearsal cannot have the databases of these programs. The first is that of the new version. */
+/** Returns why a rehearsal cannot copy the databases of these programs, or undefined if it can. The first program must be the new version. */
 export function obstacleToDatabases(programs: readonly ProgramPlan[], values: ConfigValues): string | undefined {
   for (const [name, { kind }] of programs.flatMap(databasesOf)) {
     if (kind !== 'postgresql') return `the database ${name} is not PostgreSQL, so the peer cannot run a copy of it`
@@ -57,11 +58,10 @@ export function obstacleToDatabases(programs: readonly ProgramPlan[], values: Co
 }
 
 /**
- * Gives a rehearsal fresh copies of the own databases. Call `discardDatabaseCopies` in the end.
- *
+ * Gives a rehearsal fresh copies of the program's own (not shared) databases. Call `discardDatabaseCopies` afterwards.
  * @param job the new version, in the live environment
- * @param obstacle says why the rehearsal is skipped anyway. The function then only times the dumps
- * @returns how long the switch will take to save and check the databases, and why the rehearsal must be skipped
+ * @param obstacle the reason, if the rehearsal will be skipped anyway. The function then only measures how long the dumps take
+ * @returns how long the switch will take to save and check the databases, and any reason to skip the rehearsal
  * @throws InstarError DatabaseFailed if a real database cannot be saved
  */
 export async function copyDatabases(job: ProgramJob, data: CopiedData, obstacle?: string) {
@@ -84,13 +84,19 @@ export async function copyDatabases(job: ProgramJob, data: CopiedData, obstacle?
   return { savingMs: savingMs + checkMs, obstacle }
 }
 
-/** Undoes the changes of a failed release to the copies. Returns why the rehearsal must be skipped instead. */
+/**
+ * Replaces the database copies, which a failed release may have changed, with fresh ones. If that is impossible, returns the reason to skip
+ * the rehearsal.
+ */
 export async function renewDatabaseCopies(job: ProgramJob, data: CopiedData): Promise<string | undefined> {
   if (data.databaseCopies.length === 0) return undefined
   return (await discardDatabaseCopies(data)) ?? (await copyDatabases(job, data)).obstacle
 }
 
-/** Ends the servers of a rehearsal, and deletes their files. Returns a fault of a server, for which no release is to blame. */
+/**
+ * Stops the temporary database servers of a rehearsal, and deletes their files. Returns any problem of a server that is not the release's
+ * fault, such as a missing extension.
+ */
 export async function discardDatabaseCopies(data: CopiedData): Promise<string | undefined> {
   let fault: string | undefined
   const copies = data.databaseCopies.splice(0)
@@ -109,19 +115,22 @@ export async function discardDatabaseCopies(data: CopiedData): Promise<string | 
   return fault
 }
 
-/** The servers lie beside the state directory, because their size is no part of the disk space that the upgrade needs. */
+/**
+ * Returns the folder of the temporary servers. It lies outside the copy's state directory, so that it does not count as disk space that the
+ * upgrade needs.
+ */
 function folderOf(stateDirectory: string): string {
   return `${stateDirectory}.databases`
 }
 
-/** Starts and fills one server. Returns how many milliseconds the switch's check of the schema takes there. */
+/** Starts one temporary server, and restores the dump into it. Returns how many milliseconds the switch's schema check takes on that server. */
 async function startCopy(job: ProgramJob, data: CopiedData, database: OwnDatabase, dump: string) {
   const { launcher, version, signal } = job
   const { stateDirectory, databaseCopies } = data
   const described = await database.tools.query?.(describeServer, `${dump}.json`)
   if (described === undefined) return 0
   const real = JSON.parse(described) as RealServer
-  // A migration may rewrite all tables.
+  // Allow twice the size of the database, because a migration may rewrite all tables.
   const needed = serverBytes + 2 * real.bytes + (await spareBytes(stateDirectory))
   const free = await freeBytes(stateDirectory)
   if (free < needed) throw new Error(`it needs ${sizeWords(needed)} of disk space, and ${sizeWords(free)} are free`)
@@ -140,7 +149,8 @@ async function startCopy(job: ProgramJob, data: CopiedData, database: OwnDatabas
   await noLinks.makeFolder(cwd)
   for (const name of ['roles', 'settings'] as const) await writeFile(join(cwd, name), real[name])
 
-  // Debian and Red Hat keep the server out of the PATH. The dump needs the PATH's pg_restore, which may be newer than the server.
+  // Debian and Red Hat install the server's executables outside the PATH. Restoring the dump needs the pg_restore from the PATH, which may
+  // be newer than the server.
   const ofServer = `/usr/lib/postgresql/${real.major}/bin:/usr/pgsql-${real.major}/bin:${PATH}`
   const start = (argv: readonly string[], path: string, ...write: string[]) =>
     launcher.start({
@@ -160,20 +170,24 @@ async function startCopy(job: ProgramJob, data: CopiedData, database: OwnDatabas
   await tools.restore(dump).catch((cause: unknown) => {
     throw new Error(`${toClause(messageOf(cause))}; a rollback may fail in the same way`, { cause })
   })
-  // Without statistics, the migration would be slower than on the real server.
+  // Without planner statistics, the migration would be slower than on the real server.
   await tools.query('analyze', `${dump}.analyzed`)
   const begunMs = performance.now()
   await tools.assertRestorable(dump)
   return performance.now() - begunMs
 }
 
-/** Chooses the address of a copy. It keeps a port on the loopback, because the program's own settings may name that port. */
+/**
+ * Chooses the port and the URL of a database copy. If the real server is on loopback, the copy gets the same port, because the program's
+ * own settings may name it.
+ */
 function doorOf({ values }: ProgramJob, { name, address }: OwnDatabase, real: RealServer, others: readonly Copy[]) {
   const [server] = databaseServersOf({ volumes: { [name]: { kind: 'postgresql' } } }, values)
   let port = server?.host === loopback || server?.host === 'localhost' ? server.port : doorPortDefault
   while (others.some(each => each.port === port)) port++
   const url = urlOf(real, port, `:${randomBytes(12).toString('hex')}`).replace(/^\w+/, address.replace(/:.*/, ''))
-  // The real parameters may name sockets and certificates. A program may append its own, so the URL keeps its form.
+  // Drop the real URL's parameters, which may name sockets and certificates. A URL that had a query string keeps one, because a program may
+  // append to it.
   return { name, port, binding: `own:${url}${address.includes('?') ? '?sslmode=disable' : ''}` }
 }
 
@@ -196,14 +210,18 @@ const serverOptions = [
   ...['--fsync=off', '--full_page_writes=off', '--max_wal_size=64MB', '--log_min_error_statement=panic']
 ]
 
-/** With an empty list, pg_restore creates only the database, with its owner, locale and settings. */
+/**
+ * A shell script that creates the roles and the empty database. With an empty `--use-list`, pg_restore creates only the database, with its
+ * owner, locale and settings.
+ */
 const createDatabase = `until psql --no-psqlrc --dbname=template1 -c '' 2> /dev/null; do sleep 0.05; done
 psql --no-psqlrc --dbname=template1 --set=ON_ERROR_STOP=1 --file=roles
 pg_restore --dbname=template1 --create --clean --if-exists --no-tablespaces --exit-on-error --use-list=/dev/null "$1"`
 
 /**
- * Only a superuser may read which libraries the server preloads, but most of them also show their own settings. The copy preloads those
- * that the database uses, and two that a migration could not create otherwise.
+ * A query for the roles and settings of the real server. Only a superuser may read which libraries the server preloads, but most libraries
+ * reveal themselves through their own settings. The copy preloads those that the database uses, and also timescaledb and pg_cron, which a
+ * migration could not create otherwise.
  */
 const describeServer = String.raw`select json_build_object(
   'user', session_user, 'database', current_database(), 'bytes', pg_database_size(current_database()),

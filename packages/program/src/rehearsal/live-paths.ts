@@ -1,5 +1,5 @@
-// A rehearsal reads kept volumes, the operator's mounts and granted paths without a copy. The sandbox disconnects their sockets and named
-// pipes (R23). This file finds out whether the sandbox can do that, and whether a release may have failed because of it.
+// A rehearsal reads kept volumes, the operator's mounts and granted paths directly, without copying them. The sandbox disconnects their
+// sockets and named pipes (R23). This file finds out whether the sandbox can do that, and whether a release may have failed because of it.
 
 import { existsSync, realpathSync } from 'node:fs'
 import { opendir, stat } from 'node:fs/promises'
@@ -10,7 +10,7 @@ import type { ProgramJob } from '../launch/environment.js'
 import { untilExit } from '../launch/job.js'
 import { ownMountsOf } from '../launch/own-settings.js'
 
-/** Says how likely it is that a release needs a live socket or pipe. */
+/** How likely it is that a release failed in a rehearsal because it needs one of the machine's sockets or named pipes. */
 export type SocketNeed = 'likely' | 'possible' | 'none'
 
 /** The search for sockets ends after this many entries of one folder and its subfolders. */
@@ -27,19 +27,22 @@ export function listLivePaths({ launcher, volumes, values }: ProgramJob, program
   return [...new Set(paths.filter(each => existsSync(each)).map(each => realpathSync.native(each)))]
 }
 
-/** Tries a sandbox with these live paths. Returns why a rehearsal must be skipped. */
+/** Starts a test sandbox that mounts these live paths. If it cannot isolate them, returns the reason to skip the rehearsal. */
 export async function findObstacleToIsolation(job: ProgramJob, live: readonly string[]): Promise<string | undefined> {
   if (live.length === 0) return undefined
   const { launcher, version, signal } = job
   const reach = { isRehearsal: true, live, read: live.map(path => ({ from: path, to: path })) }
-  // The commands of the rehearsal report all other errors.
+  // Only a failure of the isolation matters here. The rehearsal's own commands will report all other errors.
   const error = await launcher
     .start({ argv: ['true'], env: { PATH: systemPath() }, reach, version, source: 'check' })
     .then(async command => (await untilExit(command, signal)).lastStderr, messageOf)
   return findIsolationFailure(error)
 }
 
-/** Weighs two signs: a live path has a socket or a pipe, and the failure reads like a refused connection or a wait at a pipe. */
+/**
+ * Estimates whether a release failed for lack of a socket or named pipe. It checks whether a live path contains one, and whether the
+ * failure looks like a refused connection or a blocked pipe.
+ */
 export async function estimateSocketNeed(
   live: readonly string[],
   failure: { readonly message: string; readonly isTimeout: boolean },
@@ -64,7 +67,7 @@ async function searchSockets(path: string, entriesMax: number): Promise<'found' 
         if (entry.isDirectory()) folders.push(join(folder, entry.name))
       }
     } catch {
-      // A user of a container may enter a folder that the peer cannot list.
+      // The folder may still contain a socket, because a container's user may have access to a folder that the peer cannot list.
       isComplete = false
     }
   return isComplete ? 'absent' : 'unknown'

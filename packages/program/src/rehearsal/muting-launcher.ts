@@ -4,18 +4,18 @@ import type { Environment } from '../launch/environment.js'
 type Launcher = Environment['launcher']
 
 /**
- * Starts all commands on a rehearsal's copy. A program can store replayed credentials there, and any later command can print them. So the
- * copy is muted as a whole (R23).
+ * The launcher for all commands on a rehearsal's copy, which can suppress their output. A program can store replayed credentials in the
+ * copy, and any later command could print them. So all commands on the copy are muted together (R23).
  */
 export interface MutingLauncher extends Launcher {
   /** Drops all further output of the running commands, and all output of later ones. No log, exit or error then quotes it. */
   mute(): void
-  /** Lets later commands have output again. Call it only after the files and the databases of the copy are replaced. */
+  /** Restores the output of later commands. Call it only after the files and the databases of the copy have been replaced. */
   unmute(): void
   isMuted(): boolean
 }
 
-/** Wraps the peer's launcher. Its other commands keep their output. */
+/** Wraps the peer's launcher. Muting affects only the commands that are started through the wrapper. */
 export function createMutingLauncher(launcher: Launcher): MutingLauncher {
   const running = new Set<RunningCommand>()
   let isMuted = false
@@ -28,7 +28,7 @@ export function createMutingLauncher(launcher: Launcher): MutingLauncher {
     openNamespaces: init => launcher.openNamespaces(init),
     async start(command) {
       const started = await launcher.start(command)
-      // The first output arrives in a later turn of the event loop.
+      // Muting after the start is early enough, because the first output arrives in a later turn of the event loop.
       if (isMuted) started.output.mute()
       running.add(started)
       void started.exited.then(() => running.delete(started))

@@ -1,4 +1,5 @@
-// Runs the old release on a rehearsal's copy, before the migration. The replay learns its responses, and the count asks its databases.
+// Runs the old release on a rehearsal's copy, before the migration. This records its responses as the baseline for the replay, and counts
+// the rows in its databases.
 
 import { noReplayReasons, type LeftOutCause, type Replay } from '@instar/core'
 import {
@@ -17,20 +18,26 @@ import { assertCopied, copyAgain, mayStartRunning, withRunning, type OnCopy } fr
 import { observeOld } from './rehearsal-count.js'
 import { withTarget } from './replay-target.js'
 
-/** What the old release has shown on the copy. */
+/** The responses and row counts of the old release on a rehearsal's copy. The new release is compared with them. */
 export interface Learned {
-  /** The reads that it has answered well. If there are none, `replay` can say why. */
+  /** The reads that the old release served successfully, with its responses. If there are none, `replay` may give the reason. */
   readonly baselines: readonly Baseline[]
   readonly replay?: Replay
-  /** Adds the routes that a replay has left out, and confirms a lock-out. That replaces the copy, so the count must have ended. */
+  /**
+   * Adds the routes that the replay skipped, and checks whether the old release now also refuses the callers that the new one locked out.
+   * This replaces the copy, so the count must have ended.
+   */
   readonly complete?: (replay: Replay) => Promise<Replay>
-  /** Set if it was started on the present copy, and may have changed it. */
+  /** Set if the old release was started on the current copy, and may have changed it. */
   readonly isCopyUsed?: true
-  /** The count at its database servers, on the present copy. */
+  /** The row counts from the old release's database servers, on the current copy. */
   readonly observed?: ServerInventory | undefined
 }
 
-/** Runs the old release on the copy, if the replay or the count needs that. Data that each start purges is then no loss. */
+/**
+ * Runs the old release on the copy, if the replay or the count needs it. Data that every start of the program purges is then not mistaken
+ * for a loss.
+ */
 export async function runOldRelease(init: OnCopy): Promise<Learned> {
   const learned: Learned = init.replays ? await learnResponses(init) : { baselines: [] }
   if (learned.isCopyUsed || init.counts === undefined || !mayStartRunning(init)) return learned
@@ -49,7 +56,7 @@ async function learnResponses(init: OnCopy): Promise<Learned> {
   const all = init.sample?.()
   if (all === undefined) return withoutReplay(noReplayReasons.setting)
   if (all.length === 0) return withoutReplay(noReplayReasons.noSample)
-  // A future translator has a state that the copy lacks.
+  // Leave out reads that went to a future translator, because the copy lacks that translator's state.
   const sample = all.filter(each => each.revision <= plan.object.revision)
   if (sample.length === 0) return withoutReplay('all recent reads went to a future translator')
   if (!mayStartRunning(init)) return withoutReplay('the running release must not run on a copy')
@@ -78,7 +85,7 @@ async function learnResponses(init: OnCopy): Promise<Learned> {
     return { ...withoutReplay('the running release does not start on the copy'), isCopyUsed: true }
 
   const complete = async (replay: Replay): Promise<Replay> => {
-    // An old release that does not start again excuses nothing.
+    // If the old release does not start again, the replay's result stays as it is: no rejection is attributed to an expired token.
     const confirmed = await unlessStartFails(init, excuseExpiredTokens(replay, baselines, onCopy(false), pace))
     return withLeftOut({ ...(confirmed ?? replay), sampled: sample.length }, all, causes)
   }
@@ -91,7 +98,7 @@ function withoutReplay(why: string): Learned {
   return { baselines: [], replay: skippedReplay(why) }
 }
 
-/** Returns undefined if the release fails on the copy. A fault of the machine still ends the rehearsal. */
+/** Returns undefined if the release itself fails on the copy. A problem of the machine, such as a full disk, is still thrown. */
 function unlessStartFails<T>({ signal }: OnCopy, work: Promise<T>): Promise<T | undefined> {
   return work.catch((thrown: unknown) => {
     if (!isVerdict(thrown, signal)) throw thrown

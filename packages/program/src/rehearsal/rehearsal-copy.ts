@@ -1,4 +1,4 @@
-// Makes the copy of a rehearsal, and runs programs on it.
+// Copies a program's data for a rehearsal, and runs programs on that copy.
 
 import { closing, InstarError, programsOfPlan, rehearsalCommandOf } from '@instar/core'
 import { noLinks, type ScratchFolder } from '@instar/disk'
@@ -17,9 +17,9 @@ import { createRehearsalEnvironment } from './rehearsal-environment.js'
 import { copyFiles } from './rehearsal-files.js'
 import type { Visit } from './replay-target.js'
 
-/** The order to rehearse the upgrade of a program. */
+/** The inputs for rehearsing the upgrade of a program. */
 export interface ProgramRehearsal extends StateRehearsal {
-  /** The runner of the real program. */
+  /** The runner of the live program. */
   readonly runner: ProgramRunner
   readonly serving: Served | undefined
   readonly network: string
@@ -32,19 +32,19 @@ export interface ProgramRehearsal extends StateRehearsal {
   readonly log: Logger
 }
 
-/** A rehearsal that has a place for its copy. */
+/** A rehearsal in progress: its inputs, the location of its copy, and the launcher for commands on that copy. */
 export interface OnCopy extends ProgramRehearsal, CopiedData {
   readonly serving: Served
-  /** Undefined in a thorough rehearsal, which has a plain copy and waits for each first start. */
+  /** The folders that are mounted as overlays. Undefined in a thorough rehearsal, which copies all files and waits for each first start to end. */
   readonly overlays: Map<string, RootLayers> | undefined
   readonly launcher: MutingLauncher
 }
 
-/** Makes a fresh copy of the files and the rows. With an `obstacle`, no program may run on that copy. */
+/** Makes a fresh copy of the program's files and databases. If the result has an `obstacle`, no program may run on that copy. */
 export async function copyData(init: OnCopy) {
   const copied = await copyFolders(init)
   const torn = 'a consistent copy of the files would suspend the running program for too long'
-  // A dump shows the moment of its start, so the rows are only a little newer than the files.
+  // A dump is a snapshot of the moment when it starts, so the copied rows are only slightly newer than the copied files.
   const obstacle = copied.isTorn ? torn : await findObstacleToCopy(init)
   return { ...copied, ...(await copyDatabases(jobOf(init, init.plan.object), init, obstacle)) }
 }
@@ -63,7 +63,7 @@ async function copyFolders(init: OnCopy) {
   }
 }
 
-/** Replaces the copy by a fresh one, and returns its obstacle. */
+/** Replaces the rehearsal's copy with a fresh one. Returns the reason if no program may run on the new copy. */
 export async function copyAgain(init: OnCopy): Promise<string | undefined> {
   await noLinks.remove(init.stateDirectory)
   const { obstacle } = await copyData(init)
@@ -71,17 +71,20 @@ export async function copyAgain(init: OnCopy): Promise<string | undefined> {
   return obstacle
 }
 
-/** Makes the peer rehearse again later. A skipped rehearsal would let a release through that has just failed. */
+/**
+ * Throws `Stopped` if the data could not be copied again, so that the peer retries the rehearsal later. Skipping it instead would let
+ * through a release that has just failed.
+ */
 export function assertCopied(obstacle: string | undefined): void {
   if (obstacle !== undefined) throw new InstarError('Stopped', `The data cannot be copied again, because ${obstacle}.`)
 }
 
-/** Returns the error that makes the peer rehearse again when its program runs. */
+/** Creates the error for a rehearsal that cannot copy the files because the program is down. The peer retries once the program runs. */
 export function notRunning(): InstarError {
   return new InstarError('Stopped', 'The files cannot be copied now, because the program is down or being replaced.')
 }
 
-/** Says why a second instance of the program could cause harm. */
+/** Returns why a second instance of the program cannot safely run on the copy, or undefined if it can. */
 async function findObstacleToCopy(init: OnCopy): Promise<string | undefined> {
   const { plan, back, runner, values } = init
   const programs = [plan, back ?? plan].flatMap(programsOfPlan)
@@ -103,13 +106,13 @@ export function mayStartRunning(init: OnCopy): boolean {
   return rehearsalCommandOf(jobOf(init, init.serving.plan.object).program) !== undefined
 }
 
-/** Runs the running version's program on the copy, for the time of `work`. */
+/** Starts the currently serving version on the copy, runs `work`, and stops that instance again. */
 export async function withRunning<T>(init: OnCopy, work: (runner: ProgramRunner) => Promise<T>): Promise<T> {
   const { plan, meta } = init.serving
-  // `instar why` must keep showing the output of the new version.
+  // Discard the old version's output, because `instar why` must keep showing the output of the new version.
   const runner = runnerOn(init, true)
   try {
-    // Like the new version, it must open all ports that are open now.
+    // Like the new version, the old one must open all ports that the live program has open.
     await runner.start(
       { ...jobOf({ ...init, runner }, plan.object), previousVersion: meta.current },
       meta.spaces.object

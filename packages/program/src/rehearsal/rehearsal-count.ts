@@ -1,5 +1,5 @@
-// Counts the data on a rehearsal's copy, before and after the migration (docs/concepts/health.md#the-count). Each count has two halves.
-// Database servers answer while the release still runs. The files are counted after it has stopped.
+// Counts the data on a rehearsal's copy, before and after the migration (docs/concepts/health.md#the-count). Each count has two phases.
+// Database servers are queried while the release still runs. The files are counted after it has stopped.
 
 import { setTimeout as delay } from 'node:timers/promises'
 import { durationWords, isDeclaredLoss, type CountOrder, type DataCount } from '@instar/core'
@@ -13,18 +13,21 @@ import { isMigrating } from '../supervisor/queries.js'
 import { jobOf, whyUnsettled } from '../switch/switch-steps.js'
 import type { OnCopy } from './rehearsal-copy.js'
 
-/** How long a release gets to pass its `settled` check. The old one has just passed it on the real data. */
+/** How long a release gets to pass its `settled` check. The old release gets less time, because it has just passed the check on the real data. */
 const settleMsMax = { old: 10_000, next: 60_000 }
 const settledEveryMs = 250
-/** The wait for a release without that check. Some programs open their port first, and migrate right afterwards. */
+/** How long the count waits for a release without a `settled` check. Some programs open their port first, and migrate right afterwards. */
 const uncheckedMs = 1000
-/** Without a health check, a first start lasts for the whole start timeout. A good release should not wait that long. */
+/**
+ * How long the count waits for a first start to end. Without a health check, a first start lasts for the whole start timeout, which would
+ * delay a good release too much.
+ */
 const firstStartMs = 2000
 const earlyGap = 'later changes in the first start were not counted, because a service has no health check'
 const serversMsMax = 60_000
 const abandonedMax = 100
 
-/** Whether the rehearsal counts, and its copy has data that a release could lose. */
+/** Whether the count is enabled, and the rehearsal's copy has data that a release could lose. */
 export async function isWorthCounting(init: OnCopy): Promise<boolean> {
   if (init.counts === undefined) return false
   const { parts } = await listCountedParts(toCountedUpgrade(init), 'before')
@@ -32,14 +35,17 @@ export async function isWorthCounting(init: OnCopy): Promise<boolean> {
   return init.databaseCopies.length > 0 || answers.includes(true)
 }
 
-/** Lets the old release finish the work of its start, and counts at its servers. */
+/** Waits until the old release has finished its startup work, and then counts the rows in its database servers. */
 export async function observeOld(init: OnCopy, runner: ProgramRunner): Promise<ServerInventory> {
   init.onProgress({ stage: 'counting the data' })
   await awaitSettled(runner, settleMsMax.old, init.signal)
   return countAtServers(init, runner)
 }
 
-/** Lets the new release finish its migrations, and counts at its servers. With `isEarly`, a process was still in its first start. */
+/**
+ * Waits until the new release has finished its migrations, and then counts the rows in its database servers. `isEarly` means that a process
+ * was still in its first start.
+ */
 export async function observeNext(
   init: OnCopy,
   runner: ProgramRunner
@@ -47,14 +53,14 @@ export async function observeNext(
   const [{ signal, overlays }, processes] = [init, runner.started?.processes]
   init.onProgress({ stage: 'counting the data' })
   const late = AbortSignal.timeout(overlays === undefined ? init.plan.limits.transformMs : firstStartMs)
-  // The trial judges a crash.
+  // A crash is ignored here, because the trial evaluates crashes.
   await processes?.awaitMigrations(AbortSignal.any([signal, late])).catch(() => signal.throwIfAborted())
   if (await awaitSettled(runner, settleMsMax.next, signal))
     return {
       isEarly: late.aborted && processes?.state.processes.some(isMigrating) === true,
       ...(await countAtServers(init, runner))
     }
-  // Half of a migration can look like a loss.
+  // Do not count a release that has not settled, because an unfinished migration can look like data loss.
   const cause = `the new release did not pass its \`settled\` check within ${durationWords(settleMsMax.next)}`
   return { databases: [], gaps: [{ name: '', cause }] }
 }
@@ -86,7 +92,10 @@ export async function beginCount(init: OnCopy, order: CountOrder, old: ServerInv
   }
 }
 
-/** Adds the databases that an image leaves behind. That needs no running program, so a skipped rehearsal finds them too. */
+/**
+ * Completes a count with the databases in the old image's files that a new image or mount hides. This needs no running program, so even a
+ * skipped rehearsal finds them.
+ */
 export async function completeCount(
   init: OnCopy,
   {
@@ -98,7 +107,7 @@ export async function completeCount(
   if (init.counts === undefined) return undefined
   const upgrade = toCountedUpgrade(init)
   const [{ losses: all, gaps }, { declared }] = [await findAbandonedDatabases(upgrade), init.counts]
-  // Declared losses must not crowd out the others.
+  // List undeclared losses first, so that the limit cuts off the declared ones.
   const losses = [false, true]
     .flatMap(side => all.filter(each => isDeclaredLoss(declared, each.name) === side))
     .slice(0, abandonedMax)
@@ -111,13 +120,13 @@ export async function completeCount(
   }
 }
 
-/** Whether a count has an undeclared loss that another run of the migration might not have. */
+/** Whether a count shows an undeclared data loss that might not occur in a second run of the migration. */
 export function hasDoubtfulLoss(count: DataCount | undefined, order: CountOrder | undefined): boolean {
   const declared = order?.declared ?? []
   return count?.losses.some(each => each.kind !== 'database' && !isDeclaredLoss(declared, each.name)) === true
 }
 
-/** Whether such a loss was counted during a first start. Half of a migration can look like a loss. */
+/** Whether a count shows an undeclared data loss, but was taken during a first start. An unfinished migration can look like data loss. */
 export function hasEarlyLoss(count: DataCount | undefined, order: CountOrder | undefined): boolean {
   return count?.gaps.includes(earlyGap) === true && hasDoubtfulLoss(count, order)
 }
@@ -139,7 +148,7 @@ async function takeInventory(init: OnCopy, moment: 'before' | 'after', observed?
   }
 }
 
-/** Returns false if the program ends, or the time is over, before its `settled` check passes. */
+/** Waits until the program's `settled` check passes. Returns false if the program exits first, or after `limitMs`. */
 async function awaitSettled(runner: ProgramRunner, limitMs: number, signal: AbortSignal): Promise<boolean> {
   if (runner.started?.job.program.settled === undefined) return delay(uncheckedMs, true, { signal })
   const endMs = performance.now() + limitMs

@@ -1,4 +1,4 @@
-// Lists all differences between a rehearsal and the live program. A rehearsal reaches nothing live (R23).
+// Defines all differences between a rehearsal's environment and the live one. A rehearsal must not affect live data or services (R23).
 
 import { randomUUID } from 'node:crypto'
 import { existsSync } from 'node:fs'
@@ -16,7 +16,10 @@ import { loopback, portInside } from '../network/ports.js'
 
 type Copy = Pick<Environment, 'stateDirectory' | 'overlays' | 'databaseCopies'>
 
-/** Returns the environment for a copy of the live data. It names each part of `live` that it shares, so that no new part leaks in. */
+/**
+ * Returns the environment for running a program on a copy of the live data. It picks each shared field of `live` explicitly, so that a
+ * field added later cannot leak in.
+ */
 export function createRehearsalEnvironment(live: Environment, copy: Copy): Environment {
   const { folderOf, containers, history, declaredNames, members } = live
   const { stateDirectory, overlays, databaseCopies } = copy
@@ -37,7 +40,7 @@ export function createRehearsalEnvironment(live: Environment, copy: Copy): Envir
     hasUplink: false,
     bindEndpoints: async (...wanted) =>
       (await live.bindEndpoints(...wanted)).map(each => ({ ...each, host: loopback })),
-    // A host queries the main endpoint, through any free port.
+    // Only the main endpoint is published, on any free port, so that the host process can send queries to it.
     publish: endpoints =>
       endpoints
         .filter(each => each.name === mainEndpoint)
@@ -49,7 +52,7 @@ export function createRehearsalEnvironment(live: Environment, copy: Copy): Envir
       invariant(words !== undefined, 'a rehearsal skips a program that it may not start')
       return words
     },
-    // The copy counts as restored data.
+    // The copy is treated like restored data, so the program's `afterRestore` command runs on it once.
     onEnter: async job => {
       if (!isEntered) await withinLimit(job, runAfterRestore)
       isEntered = true
@@ -58,7 +61,7 @@ export function createRehearsalEnvironment(live: Environment, copy: Copy): Envir
   }
 }
 
-/** The volumes that `beginCopy` has made. */
+/** The copies of the volumes that `beginCopy` has made for a rehearsal. */
 class VolumeCopies extends FolderVolumes {
   protected override readonly isDurable = false
 
@@ -73,7 +76,7 @@ class VolumeCopies extends FolderVolumes {
     })
   }
 
-  /** A copy never gets an operator's folder. */
+  /** Does nothing, because the copy of a volume must never be bound to an operator's folder. */
   protected override settle(): Promise<void> {
     return Promise.resolve()
   }
@@ -100,18 +103,18 @@ function isolateCommand({ reach, env, source, ...command }: Command): Command {
     reach: { ...reach, container, isRehearsal: true },
     env: { ...env, INSTAR_REHEARSAL: '1' },
     source: source === 'check' || source === 'exec' ? source : 'rehearsal',
-    // After a crash of the peer, the copy is not worth saving.
+    // No grace period is needed: if the peer crashes, the rehearsal's copy is not worth a clean shutdown.
     stopMs: undefined
   }
 }
 
-/** The program is the only member, and its addresses lead straight to its own ports. */
+/** Returns a member list in which the program is the only member. Its addresses lead directly to its own ports. */
 async function listOnlySelf(members: MemberSource, job: ProgramJob): Promise<MemberList> {
   const folder = join(dirname(job.stateDirectory), 'members')
   const ports = new Map((await job.endpoints()).map(each => [each.name, portInside(each)]))
   const list = members.listAlone(job.version, name => `${loopback}:${ports.get(name)}`)
   await mkdir(folder, { recursive: true })
-  // Another process of the program may be reading the file.
+  // Replace the file atomically, because another process of the program may be reading it.
   const next = join(folder, randomUUID())
   await writeFile(next, JSON.stringify(list))
   await rename(next, join(folder, membersFileName))

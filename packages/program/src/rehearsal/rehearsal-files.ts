@@ -1,5 +1,5 @@
-// Gives a rehearsal its files. A small folder is copied. A large one gets its next snapshot, which the switch later completes. The
-// rehearsal then writes to an overlay on that snapshot, and its copy of the folder holds only those writes.
+// Copies the files for a rehearsal. A small folder is simply copied. For a large folder, the peer prepares the next snapshot, which the
+// real switch later completes. The rehearsal mounts an overlay on that snapshot, so its copy of the folder holds only the upper layer.
 
 import { existsSync, statSync } from 'node:fs'
 import { join } from 'node:path'
@@ -20,7 +20,7 @@ interface Rehearsed extends Pick<StateRehearsal, 'plan' | 'onProgress'> {
   readonly serving: Served
   /** The directory of the copy. */
   readonly stateDirectory: string
-  /** Gets the overlays. Without it, all folders are copied. */
+  /** Receives the overlays that the copy uses. If it is undefined, all folders are copied. */
   readonly overlays: Map<string, RootLayers> | undefined
 }
 
@@ -38,7 +38,7 @@ export async function copyFiles(init: Rehearsed, { processes }: RunningProgram, 
     await makeUpperFolder(directory, from)
   }
   overlays?.clear()
-  // Its authors expect that they can write to a volume which only the operator keeps.
+  // A volume that only the operator has marked as kept gets an overlay, because the program's authors expect it to be writable.
   for (const { name, path } of overlays ? programs.flatMap(each => volumes?.markedKept(each) ?? []) : [])
     await overlay(name, path, join(stateDirectory, 'kept', name), path)
   const onProgress = (done: number): void => init.onProgress({ stage: 'copying', done })
@@ -76,14 +76,14 @@ export async function copyFiles(init: Rehearsed, { processes }: RunningProgram, 
   return run(true).finally(() => processes.resume())
 }
 
-/** Returns the bytes of the data in all parts of a copy (R26). */
+/** Returns the total size in bytes of a copy's data folder and volumes (R26). */
 export async function sizeOfCopiedData(copy: Environment): Promise<number> {
   let bytes = 0
   for (const each of listPartDirectories(copy)) bytes += await sizeOfData(each)
   return bytes
 }
 
-/** Returns the bytes that a copy and its snapshots take on the disk of its data folder, whose free space the core checks. */
+/** Returns the bytes that a copy and its snapshots use on the disk of the data folder. The core checks the free space of that disk. */
 export async function sizeOfCopyOnDisk(copy: Environment): Promise<number> {
   const { dev } = statSync(copy.stateDirectory)
   let bytes = 0

@@ -71,13 +71,16 @@ import { sizeOfCopiedData, sizeOfCopyOnDisk } from './rehearsal-files.js'
 import { withTarget } from './replay-target.js'
 import { makeRoundTrip, nothingCompared, type WithProgram } from './round-trip.js'
 
-/** With `isEarly`, the data was counted during a first start. */
+/** A partial report of a rehearsal. `isEarly` means that the data was counted during a first start. */
 type Outcome = Partial<StateRehearsalReport> & { readonly isEarly?: boolean }
 
-/** An overlay copies a whole file at its first write. That may be the cause of a longer pause, which callers would never see. */
+/**
+ * A longer pause on an overlay is measured again on a plain copy. An overlay copies a whole file at its first write, a delay that the real
+ * switch would not have.
+ */
 const trustedPauseMs = 30_000
 
-/** See `Driver.rehearseState`. No switch may be running at the time of the call. */
+/** Rehearses the upgrade of a program on a copy of its data; see `Driver.rehearseState`. No switch may be running at the time of the call. */
 export async function rehearseProgram(init: ProgramRehearsal): Promise<StateRehearsalResult> {
   const { runner, serving, back, signal } = init
   const [overlays, end, stateVersion] = [
@@ -85,12 +88,12 @@ export async function rehearseProgram(init: ProgramRehearsal): Promise<StateRehe
     new AbortController(),
     serving?.meta.current ?? 0
   ]
-  // The test of a reverse migration compares whole folders.
+  // Testing a reverse migration needs a plain copy instead of overlays, because it compares whole folders.
   if (back !== undefined) return rehearseOnce(init, undefined)
   const over = AbortSignal.any([signal, end.signal])
   const trying = rehearseOnce({ ...init, signal: over }, overlays).then(async result => {
     const isFinal = over.aborted || isClear(result, init, overlays.size > 0)
-    // A machine without overlays needs the room for plain copies. If the deletion fails, the next cleanup repeats it.
+    // On a machine without overlays, delete the prepared snapshots to free disk space for plain copies. If that fails, the next cleanup retries it.
     if (!isFinal && !result.ok && result.error.code === 'ProcessNotStarted')
       for (const each of listPartDirectories(runner.environment)) await discardSnapshot(each).catch(() => undefined)
     runner.rehearsal = undefined
@@ -99,10 +102,10 @@ export async function rehearseProgram(init: ProgramRehearsal): Promise<StateRehe
   runner.rehearsal = { version: stateVersion, end, ended: trying }
   const [first, isFinal] = await trying
   if (isFinal) return first
-  // An overlay cannot rename folders, and splits hard links. Some machines have no overlays at all.
+  // The overlay may have caused the result: it cannot rename folders, and it breaks hard links. Some machines have no overlays at all.
   init.log.info(`repeating the rehearsal on a plain copy of the data${first.ok ? '' : `: ${first.error.message}`}`)
   const second = await rehearseOnce(init, undefined)
-  // A skipped rehearsal does not refute a loss.
+  // If the second rehearsal was skipped, it has not disproved the data loss that the first one found.
   if (second.ok && second.report.skipped !== undefined && first.ok && hasDoubtfulLoss(first.report.count, init.counts))
     return first
   if (second.ok || second.error.code !== 'DiskFull') return second
@@ -126,7 +129,7 @@ const unmeasured = {
   elapsedMs: 0
 }
 
-/** Whether a plain copy, with a wait for each first start, could give no better result. */
+/** Whether a result is final: a second rehearsal, on a plain copy and with a wait for each first start, could not improve it. */
 function isClear(result: StateRehearsalResult, { counts }: ProgramRehearsal, isOnOverlay: boolean): boolean {
   if (!isOnOverlay) return !result.ok || !hasEarlyLoss(result.report.count, counts)
   if (!result.ok) return ['Stopped', 'DatabaseFailed'].includes(result.error.code)
@@ -158,7 +161,7 @@ async function rehearseOnce(init: ProgramRehearsal, overlays: OnCopy['overlays']
 }
 
 async function rehearseIn(init: OnCopy): Promise<Omit<StateRehearsalReport, 'elapsedMs'>> {
-  // A peer that lacks the sandbox or pasta waits here, and takes no turn in the roll-out.
+  // A peer that lacks the sandbox or pasta fails here and waits, so that it does not occupy a place in the roll-out.
   await assertNetworkPossible(jobOf(init, init.plan.object))
   const { environment, running } = init.runner
   await environment.containers?.prepare(programsOfPlan(init.plan), environment.folderOf)
@@ -189,7 +192,7 @@ async function rehearseIn(init: OnCopy): Promise<Omit<StateRehearsalReport, 'ela
     copyMs,
     ...outcome,
     ...defined({ roundTrip, replay, count }),
-    // An overlay has only the written files, some of which replace old ones.
+    // This can overestimate the size: an overlay holds only the written files, but some of them replace old files.
     bytesAfter: overlaidBytes + (outcome.bytesAfter ?? 0),
     ...overlap,
     pauseMs: overlap.overlaps === true ? 0 : lastRoundMs + savingMs + pauseMs
@@ -200,19 +203,19 @@ function withoutCount({ counts: _, ...rest }: OnCopy): OnCopy {
   return rest
 }
 
-/** A failure that may not be the new version's fault is inconclusive. */
+/** Upgrades the copy. A failure that may not be the new version's fault is returned as an inconclusive or skipped rehearsal. */
 async function upgradeUnlessInconclusive(init: OnCopy, learned: Learned): Promise<Outcome> {
   try {
     return await upgrade(init, learned)
   } catch (thrown) {
     if (!isVerdict(thrown, init.signal)) throw thrown
-    // The running release may have left work on the copy that it would finish before a real switch.
+    // Retry on a fresh copy. The old release may have left unfinished work on this one, which it would finish before a real switch.
     if (learned.isCopyUsed) {
       assertCopied(await copyAgain(init))
       return upgradeUnlessInconclusive(init, { baselines: learned.baselines })
     }
     if (!init.launcher.isMuted()) return excuseFailure(init, thrown)
-    // A failure after the replay has no output (R23). A run without the replay shows its cause, such as a full disk.
+    // After the replay, the output is muted (R23). So retry without the replay, to see the cause of the failure, such as a full disk.
     assertCopied(await copyAgain(init))
     const outcome = await upgradeUnlessInconclusive(withoutCount(init), { baselines: [] })
     if (outcome.skipped === undefined) throw thrown
@@ -230,13 +233,14 @@ async function excuseFailure(init: OnCopy, thrown: unknown): Promise<Outcome> {
   const skipped = await renewDatabaseCopies(job, init)
   if (skipped !== undefined) return { skipped }
   const failure = await failureOfRunning(init)
-  // If the running release starts without its grants, only a new grant can explain the failure.
+  // If the old release starts in isolation, it does not need its grants, such as devices. Only a new grant can then explain the failure.
   const spared = failure === undefined ? grantsOf(init.serving.plan.object.program) : []
   if (grantsOf(init.plan.object.program, 'outside').some(each => !spared.includes(each)))
     return { skipped: "the new version does not start without the machine's network or devices" }
   if (failure !== undefined)
     return inconclusive('bothFail', 'neither the new nor the running version starts in isolation', failure)
-  // A release may write elsewhere only at its first start. The running version then passes, although the isolation is the cause.
+  // A release may write outside its data folder only at its first start. The old version then starts in isolation, although the isolation
+  // is what makes the new one fail.
   if (/read-only file system/i.test(message))
     return inconclusive('writesOutside', 'the new version cannot write outside its data folder in isolation', message)
   const isTimeout = errorCodeOf(thrown) === 'TransformTimeout'
@@ -257,7 +261,7 @@ async function upgrade(init: OnCopy, { baselines, observed }: Learned): Promise<
       const replay = await replayOn(init, runner, replayed)
       const portWaitMs = runner.started?.processes.portWaitMs || undefined
       const next = counts && (await observeNext(init, runner))
-      // The real switch begins with a stop, which this one stands in for.
+      // Add the time of this stop to the pause, as an estimate for the stop with which the real switch begins.
       const stoppingMs = performance.now()
       await runner.stop()
       return { pauseMs: pauseMs + performance.now() - stoppingMs, stagesMs, replay, portWaitMs, next }

@@ -9,7 +9,7 @@ import { listenInside } from '../network/relays.js'
 import { withPort, type ProgramRunner } from '../processes/program-runner.js'
 import type { MutingLauncher } from './muting-launcher.js'
 
-/** Loads the code of a plan in isolation, for the time of `work`. `isMuted` drops its output and its errors. */
+/** Loads the code of a plan in an isolated host process, runs `work`, and stops that process. `isMuted` suppresses its output and its errors. */
 export type Visit = <T>(
   plan: HostPlan,
   signal: AbortSignal,
@@ -24,7 +24,10 @@ interface Replaying {
   readonly signal: AbortSignal
 }
 
-/** Lets `work` send reads to the started program, and to its translators if a read needs them. Their output could quote credentials. */
+/**
+ * Gives `work` a target for sending reads to the started program, and to its translators if a read needs them. Their output is muted,
+ * because it could contain replayed credentials.
+ */
 export async function withTarget<T>(
   { visit, signal, launcher }: Replaying,
   { started }: ProgramRunner,
@@ -45,7 +48,8 @@ export async function withTarget<T>(
   const visiting = withNetworkTo(launcher, started.port, network =>
     visit(withPort(plan, started), signal, host => (working = work({ connect, host })), reads.length > 0, network)
   )
-  // If a read has crashed the host, its error quotes the output. The result of `work` shows the missing answers.
+  // If a read has crashed the host process, its error quotes the muted output. Return the result of `work` instead, which shows the missing
+  // responses.
   return visiting.catch(() => working ?? visiting)
 }
 

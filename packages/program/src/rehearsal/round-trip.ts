@@ -1,10 +1,10 @@
 // Tests whether the old version can still use the files after the new version has opened them (`back: exact`). Four programs run in
 // sequence on the same copy of the state:
 //
-// 1. The old version answers the queries of its contract, and the reads of the replay.
-// 2. The old version answers them again. Values that differ after this restart, such as the time, are ignored from here on.
-// 3. The new version answers them. Its answers may differ: the calls only make it open, and perhaps convert, the files.
-// 4. The old version must give the same answers as in step 1.
+// 1. The old version serves the queries of its contract, and the reads of the replay.
+// 2. The old version serves them again. Values that differ after this restart, such as the time, are ignored from here on.
+// 3. The new version serves them. Its results may differ: the calls only make it open, and perhaps convert, the files.
+// 4. The old version must return the same results as in step 1.
 
 import { hash } from 'node:crypto'
 import {
@@ -35,10 +35,10 @@ import {
 import { decodeValue, encodeValue } from '@instar/simulator-runtime/codec'
 import { compare, excerptOf, type Answer, isContainer } from './answers.js'
 
-/** The failure of a test that has compared no answer. */
+/** The failure message of a rollback test in which no query result could be compared. */
 export const nothingCompared = 'no query returned data that could be compared'
 
-/** Starts the program of a plan on the copy, runs `work`, and ends the program. */
+/** Starts the program of a plan on the copy, runs `work`, and stops the program. */
 export type WithProgram = <T>(plan: HostPlan, work: (target: ReplayTarget) => Promise<T>) => Promise<T>
 
 const queryMs = 30_000
@@ -47,7 +47,10 @@ const failuresMax = 5
 /** Errors caused by the machine rather than by the old or new version. The peer repeats the rehearsal later. */
 const machineErrors: ReadonlySet<ErrorCode> = new Set(['DiskFull', 'ProcessNotStarted', 'Stopped'])
 
-/** @throws InstarError DiskFull, ProcessNotStarted, Stopped, or the reason of `signal` */
+/**
+ * Runs the old, the new and again the old version on one copy of the data, and checks that the old version's results are unchanged.
+ * @throws InstarError DiskFull, ProcessNotStarted, Stopped, or the reason of `signal`
+ */
 export async function makeRoundTrip(
   plans: RoundTripPlans,
   reads: readonly SampledRead[],
@@ -84,7 +87,7 @@ export async function makeRoundTrip(
   }
 }
 
-/** Returns an answer for each sample, or undefined for a read that came too late in its pass. */
+/** Repeats each sampled call, and returns the outcomes. An outcome is undefined if the pass ran out of time before that read. */
 async function askAgain(samples: readonly Sample[], target: ReplayTarget, signal: AbortSignal): Promise<Answers> {
   const reads = await askReads(
     samples.flatMap(each => each.read ?? []),
@@ -101,7 +104,7 @@ async function askAgain(samples: readonly Sample[], target: ReplayTarget, signal
   return answers
 }
 
-/** Of a larger answer to a read, only the hash is kept. */
+/** If the response to a read is larger than this, only its hash is kept. */
 const readBytesMax = 32 * 1024
 
 function askReads(reads: readonly SampledRead[], target: ReplayTarget, signal: AbortSignal) {
@@ -119,7 +122,11 @@ function askReads(reads: readonly SampledRead[], target: ReplayTarget, signal: A
   })
 }
 
-/** @param isPrivate whether the programs have got callers' reads. Any later answer can then contain their credentials (R23) */
+/**
+ * Compares the results after the rollback with those from before the upgrade.
+ * @param isPrivate whether the programs have received reads of real callers. Any later result can then contain their credentials, and must
+ *   not be quoted (R23)
+ */
 function judge(
   queries: readonly string[],
   samples: readonly Sample[],
@@ -139,7 +146,7 @@ function judge(
     if (values > 0 || difference !== undefined) unchecked.delete(sample.method)
     if (difference === undefined || failures.has(sample.method)) continue
     const isQuery = sample.read === undefined
-    // The error of a read has only the peer's own words.
+    // The error of a replayed read is safe to quote, because the peer has written its text.
     const mayQuote = !isPrivate || (!isQuery && 'error' in after)
     const words = mayQuote ? difference : ` ${'error' in after ? 'fails' : 'answers differently'} after the rollback`
     failures.set(sample.method, (isQuery ? callText(sample) : sample.method) + words)
@@ -176,7 +183,7 @@ interface QueryCall {
   readonly args: readonly unknown[]
 }
 
-/** A call, and the old version's answer to it before the upgrade. */
+/** A call, and the old version's result for it before the upgrade. */
 interface Sample extends QueryCall {
   readonly value: unknown
   /** Set for a read of the replay. `method` is then its route. */
@@ -190,13 +197,13 @@ type Ask = (call: QueryCall) => Promise<Answer>
 /** Items of returned lists are tried as arguments for other queries. This many items are picked from each list, evenly spaced. */
 const itemsMax = 20
 const argumentsMax = 200
-/** The maximum total size of the collected answers, which are kept in memory. No further calls are made once it is reached. */
+/** The maximum total size of the collected results, which are kept in memory. No further calls are made once it is reached. */
 const bytesMax = 16 * 1024 * 1024
 
 /**
  * Finds arguments with which the given queries succeed on the real data.
  *
- * Each query is first called without arguments. Queries that need an argument are then tried with parts of those answers. For example, the
+ * Each query is first called without arguments. Queries that need an argument are then tried with parts of those results. For example, the
  * notes that `list()` returns provide the ids for `get(id)` and for `GET /notes/{id}`.
  *
  * @param given - calls whose arguments the author has specified

@@ -1,8 +1,8 @@
-// Turns a program, and the peer's observations of its earlier runs, into the rules for each of its processes.
+// Turns a program, and the peer's observations of its earlier runs, into the start rules for each of its processes.
 //
-// Many compose files have neither checks nor `depends_on`, and rely on Docker to restart a service until the others are up. An upgrade
-// cannot do that, because a second start may skip a migration that has failed halfway. So the peer orders such services, and waits until
-// they listen on a port.
+// Many compose files have neither health checks nor `depends_on`, and rely on Docker to restart a service until the others are up. An
+// upgrade cannot do that, because a second start may skip a migration that has failed halfway. So the peer orders such services, and waits
+// until they listen on a port.
 
 import {
   endpointsOf,
@@ -17,28 +17,29 @@ import {
   type ProgramPlan
 } from '@instar/core'
 
-/** How a process has behaved in an earlier run. */
+/** What the peer observed of a process in an earlier run, such as which ports it opened. */
 export interface Observation {
-  /** Whether it had the same files, command and environment as now. */
+  /** Whether the process had the same files, command and environment as now. */
   readonly isSame: boolean
   readonly listens: boolean
-  /** Whether each of its endpoints was open, by name. */
+  /** Whether each endpoint of the process was open, by endpoint name. */
   readonly endpoints?: Readonly<Record<string, boolean>> | undefined
 }
 
-/** The circumstances of a start. */
+/** The inputs from which the start rules of a program's processes are derived. */
 export interface StartFacts {
   readonly program: ProgramPlan
-  /** Set for the first start on the data of another version. That start may migrate the data. */
+  /** Set if this start is part of an upgrade, so that the data comes from another version. Such a start may migrate the data. */
   readonly upgrade?: 'withSnapshot' | 'withoutSnapshot' | undefined
-  /** Looks up a process in the version that had the data before. */
+  /** Returns the observation of a process under the version that last ran on the data. */
   readonly previous: (process: ProcessPlan) => Observation | undefined
-  /** Looks up a process in an earlier run of this version. */
+  /** Returns the observation of a process from an earlier run of this same version. */
   readonly own: (process: ProcessPlan) => Observation | undefined
 }
 
 /**
- * The condition that the peer awaits after the checks have passed. If it stays false, the trial decides.
+ * The condition that the peer awaits after the readiness checks have passed. If it is never met, the start still succeeds, and the trial
+ * evaluates the release.
  *
  * - `available`: the main endpoint no longer responds with 503. Servers such as Ghost do so while they migrate.
  * - `listening`: the process opens any port.
@@ -46,27 +47,27 @@ export interface StartFacts {
  */
 type ReadySign = 'available' | 'listening' | 'surviving'
 
-/** The rules for one start of a process. All lists hold names. */
+/** The rules for one start of a process. All lists contain names of processes or endpoints. */
 export interface ProcessSpec {
   readonly name: string
-  /** Its direct and indirect dependencies. They are ready before it starts, and stop after it. */
+  /** The direct and indirect dependencies of the process. They are ready before it starts, and stop after it. */
   readonly needs: readonly string[]
-  /** The processes that get a head start. The peer has only guessed this order, so their failure blocks nothing. */
+  /** The processes that should start before this one. The peer has only guessed this order, so their failure does not block this process. */
   readonly yieldsTo: readonly string[]
-  /** If the process exits before it is ready, it starts again while one of these may still be starting. */
+  /** If this process exits before it is ready, it is restarted as long as one of these processes may still be starting. */
   readonly retriesFor: readonly string[]
   readonly readyMs: number
   readonly hasCheck: boolean
   readonly sign: ReadySign | undefined
-  /** How long the sign `listening` may take without a check. */
+  /** How long the peer waits for the process to open a port, if the process has no readiness check. */
   readonly listeningMs: number
   /** The endpoints that may stay closed. */
   readonly optionalEndpoints: readonly string[]
-  /** Those of them that will probably open. */
+  /** The optional endpoints that will probably open, so that the start waits for them. */
   readonly expectedEndpoints: readonly string[]
-  /** Whether the exit code 0 means that its work is done. */
+  /** Whether exit code 0 means that the process has finished its work, instead of a crash. */
   readonly mayFinish: boolean
-  /** Whether the peer passes callers to it. They must then wait while it is down. */
+  /** Whether the peer forwards requests to this process. If so, requests are queued while the process is down. */
   readonly isCalled: boolean
   /** Whether this start may migrate the data. */
   readonly mayMigrate: boolean
@@ -74,7 +75,7 @@ export interface ProcessSpec {
   readonly firstStartMs: number
 }
 
-/** Returns the rules for all processes of a program. Each stands behind its dependencies. */
+/** Returns the start rules for all processes of a program. Each process is listed after its dependencies. */
 export function specifyProcesses(facts: StartFacts): ProcessSpec[] {
   const all = processesOf(facts.program)
   const traits = all.map(process => describeProcess(facts, process, all))
@@ -86,7 +87,7 @@ export function specifyProcesses(facts: StartFacts): ProcessSpec[] {
     return {
       ...spec,
       yieldsTo: spec.needs.length > 0 ? [] : unordered.filter(each => each.rank < rank).map(each => each.name),
-      // A second start could hide that a migration has failed halfway (R25).
+      // A process that may migrate is never retried, because a second start could hide that its migration has failed halfway (R25).
       retriesFor: spec.mayMigrate || process.once ? [] : suspects
     }
   })
@@ -97,11 +98,11 @@ function describeProcess(facts: StartFacts, process: ProcessPlan, all: readonly 
   const container = process.image?.container
   const [previous, own] = [facts.previous(process), facts.own(process)]
   const endpoints = endpointsOf(facts.program).filter(each => listensAt(process, each))
-  // A port that was open under the previous version must open again.
+  // An optional endpoint becomes required if its port was open under the previous version.
   const optional = endpoints.filter(each => each.optional && previous?.endpoints?.[each.name] !== true)
   const expected = optional.filter(each => own?.endpoints?.[each.name] ?? previous?.endpoints?.[each.name] ?? true)
   const withNeeds = withDependencies([process], all)
-  // A dependency can put new code into a shared volume.
+  // Even an unchanged process may migrate if a dependency has changed, because that dependency can put new code into a shared volume.
   const mayMigrate = facts.upgrade !== undefined && !withNeeds.every(each => facts.previous(each)?.isSame)
   const kind: Kind = {
     isMain,
@@ -111,7 +112,7 @@ function describeProcess(facts: StartFacts, process: ProcessPlan, all: readonly 
     listens: (previous ?? own)?.listens ?? container?.exposes === true
   }
   const startsAtOnce = container?.networkOf !== undefined || (facts.upgrade !== undefined && !mayMigrate)
-  // An open port proves little, because many images start their web server before they migrate.
+  // A container without a health check may still be migrating after its port opens, because many images start their web server first.
   const hidesMigration = mayMigrate && kind.isContainer && !kind.hasCheck && !once
   return {
     process,
@@ -122,7 +123,7 @@ function describeProcess(facts: StartFacts, process: ProcessPlan, all: readonly 
     rank: startsAtOnce ? 0 : rankForStart(kind),
     needs: withNeeds.filter(each => each !== process).map(each => each.name),
     sign: chooseSign(kind),
-    // A new worker often has the image of a server, and never opens the exposed port.
+    // Limit the wait for a process that the peer has never observed. A new worker often uses the image of a server, but never opens the exposed port.
     listeningMs: (previous ?? own) === undefined ? Math.min(readyMs, readyMsDefault) : readyMs,
     optionalEndpoints: optional.map(each => each.name),
     expectedEndpoints: expected.map(each => each.name),
@@ -134,7 +135,7 @@ function describeProcess(facts: StartFacts, process: ProcessPlan, all: readonly 
 
 type Kind = Readonly<Record<'isMain' | 'isContainer' | 'hasCheck' | 'hasEndpoint' | 'listens', boolean>>
 
-/** Internal servers start first, then workers, and then the services that have callers. */
+/** Returns the rank in the guessed start order: internal servers first, then workers, and then the services with endpoints. */
 function rankForStart({ hasEndpoint, isMain, listens }: Kind): number {
   if (hasEndpoint) return isMain ? 4 : 3
   return listens ? 1 : 2

@@ -1,4 +1,4 @@
-// The decisions that only read the supervisor's state. The driver asks them before it orders a start or a stop.
+// Read-only queries of the supervisor's state. The driver calls them before it requests a start or a stop.
 
 import { isIn, isUp, type Supervised, type SupervisorState } from './state.js'
 
@@ -7,41 +7,47 @@ export function isBusy({ processes }: SupervisorState): boolean {
   return processes.some(each => isIn(each, 'queued', 'starting', 'retiring', 'stopping'))
 }
 
-/** Whether any process is up. Without one, the program starts again as a whole. */
+/** Whether any process is up. If none is, the whole program must be started again. */
 export function hasSurvivors({ processes }: SupervisorState): boolean {
   return processes.some(isUp)
 }
 
-/** Whether all processes are up to which the peer passes callers. */
+/** Whether all processes that receive requests through the peer are up. */
 export function takesCalls(state: SupervisorState): boolean {
   return hasSurvivors(state) && state.processes.every(each => isUp(each) || !each.spec.isCalled)
 }
 
-/** Whether the first start of a process has no outcome yet. That includes a process that the watchdog is ending. */
+/**
+ * Whether a process is in its first start, and so may be migrating data. That includes a process that the watchdog is terminating during
+ * that start.
+ */
 export function isMigrating({ state }: Supervised): boolean {
   if (state.phase === 'stopping') return state.next.phase === 'crashed' && state.next.isFirstStart
   return state.phase === 'migrating'
 }
 
-/** Whether a process has spent its one start in an upgrade. The upgrade then fails (R25). */
+/**
+ * Whether a process that may migrate data has failed or crashed before the program has started. It must not be restarted, so the upgrade
+ * fails (R25).
+ */
 export function isUnrepeatable({ hasStarted }: SupervisorState, process: Supervised): boolean {
   return !hasStarted && process.spec.mayMigrate && isIn(process, 'failed', 'crashed')
 }
 
-/** Returns the process that has made the last start fail. Of several, the first may have caused the others. */
+/** Returns the process that made the last start fail. If several failed, returns the first, because it may have caused the others. */
 export function findStartFailure(state: SupervisorState): Supervised | undefined {
   const { processes } = state
   return processes.find(each => isIn(each, 'failed')) ?? processes.find(each => isUnrepeatable(state, each))
 }
 
-/** Names a young process without a check, which may still be starting. */
+/** Returns the name of a recently started process that may not be ready yet, because no readiness check has confirmed it. */
 export function findUnsure({ processes }: SupervisorState, nowMs: number): string | undefined {
   return processes.find(each => nowMs < each.unsureUntilMs)?.spec.name
 }
 
 /**
- * Decides which processes stop after the steps of an upgrade, so that they save the steps' writes. A process that may be migrating unseen
- * must not get a second start, so it stays with its dependencies (R25).
+ * Decides which processes stop after the migration steps of an upgrade, so that they flush the steps' writes to disk. A process without a
+ * health check may still be migrating and must not be restarted, so it keeps running with its dependencies (R25).
  */
 export function decideStopAfterSteps({ processes }: SupervisorState): 'all' | string[] {
   const staying = processes
@@ -51,15 +57,18 @@ export function decideStopAfterSteps({ processes }: SupervisorState): 'all' | st
   return processes.filter(each => isUp(each) && !staying.includes(each.spec.name)).map(each => each.spec.name)
 }
 
-/** Decides whether a backup may stop the program. An operator's command can take any time, so the backup does not wait for one. */
+/**
+ * Decides whether a backup may stop the program now. The backup waits for a first start. It is refused during `instar exec`, because such a
+ * command can run for any time.
+ */
 export function decideBackup({ firstStart, execs }: SupervisorState): 'stop' | 'wait' | 'refuse' {
   if (firstStart === 'running') return 'wait'
   return execs.length > 0 ? 'refuse' : 'stop'
 }
 
 /**
- * Decides how a program gets new values, or the restarts that the operator has asked for. With `later`, it keeps its values for now (R25).
- *
+ * Decides which processes restart after a configuration change or on the operator's request. `later` means that a first start is running,
+ * so the program keeps its old configuration for now (R25).
  * @param outdated the processes that must restart
  */
 export function decideRestart(state: SupervisorState, outdated: readonly string[]): 'all' | 'outdated' | 'later' {

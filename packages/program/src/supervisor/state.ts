@@ -8,26 +8,26 @@
 
 import type { ProcessSpec } from './process-specs.js'
 
-/** The states in which no command runs, and none is about to. */
+/** The states in which a process is neither running nor about to start. */
 export type RestingState =
   | { readonly phase: 'stopped' }
-  /** The process has done its work. */
+  /** The process has completed its work, and has exited with code 0. */
   | { readonly phase: 'finished' }
   /** The process did not become ready. `blocker` is the dependency that was down. */
   | { readonly phase: 'failed'; readonly blocker?: string }
   /** The process was ready, and has then exited or stopped responding. */
   | { readonly phase: 'crashed'; readonly isFirstStart: boolean }
 
-/** The one state of a process. */
+/** The lifecycle state of one supervised process. */
 export type ProcessState =
   | RestingState
-  /** The process waits for its dependencies, or for its next try. */
+  /** The process waits for its dependencies, or for its retry delay to pass. */
   | { readonly phase: 'queued'; readonly retryAtMs?: number }
   | { readonly phase: 'starting'; readonly mayRetry: boolean; readonly headStartEndsMs: number }
   /** The process is ready, but may still be migrating the data. */
   | { readonly phase: 'migrating'; readonly untilMs: number }
   | { readonly phase: 'running' }
-  /** The process stops as soon as its dependents and the operator's commands have ended. */
+  /** The process stops as soon as its dependents and its `instar exec` commands have ended. */
   | { readonly phase: 'retiring' }
   | { readonly phase: 'stopping'; readonly next: RestingState }
 
@@ -35,57 +35,66 @@ export type ProcessState =
 export interface Supervised {
   spec: ProcessSpec
   state: ProcessState
-  /** Until this time, the process may still be starting, because nothing has shown that it is ready. */
+  /** Until this time, the process may still be starting, because no check has confirmed that it is ready. */
   unsureUntilMs: number
 }
 
-/** Plain data, which only `supervise` changes. */
+/** The state of all processes of one program version. It is plain data, which only `applySupervisorEvent` changes. */
 export interface SupervisorState {
-  /** Each process stands behind its dependencies. */
+  /** All processes, each listed after its dependencies. */
   readonly processes: readonly Supervised[]
-  /** The operator's commands, each with the name of its process. */
+  /** The running commands of `instar exec`, each with the name of the process beside which it runs. */
   execs: ReadonlyArray<{ readonly id: number; readonly name: string }>
-  /** Whether the program has once started as a whole. From then on, the core decides about each further start. */
+  /**
+   * Whether all processes have started successfully at least once. From then on, the supervisor retries no start by itself, and the core
+   * decides about restarts.
+   */
   hasStarted: boolean
-  /** Absent unless the peer must protect a migration whose end no check shows (R25). */
+  /**
+   * The progress of the first start. It is set only if a process may keep migrating after it is ready, so that the peer must not interrupt
+   * it (R25).
+   */
   firstStart?: 'running' | FirstStartOutcome
 }
 
-/** How a first start has ended. */
+/** How the first start in an upgrade, during which a service may migrate its data, has ended. */
 export type FirstStartOutcome = 'finished' | 'interrupted'
 
-/** An order to the supervisor, or a report about one process. */
+/** A command for the supervisor, or a report about one process. */
 export type SupervisorEvent =
-  /** Starts those of these processes that are down. The list includes their dependencies. */
+  /** Starts the listed processes that are down. The list must include their dependencies. */
   | { readonly event: 'start'; readonly specs: readonly ProcessSpec[] }
-  /** Gives up the starts that are in progress. */
+  /** Cancels the starts that are in progress. */
   | { readonly event: 'cancel' }
-  /** Stops these processes, even in a first start. That counts as no crash. */
+  /** Stops these processes, even during a first start. Such a stop does not count as a crash. */
   | { readonly event: 'stop'; readonly names: readonly string[] }
   /** The process has opened a port, but its check has not passed yet. */
   | { readonly event: 'listening'; readonly name: string }
   | { readonly event: 'ready'; readonly name: string; readonly isSure: boolean }
-  /** The command could not be launched, or was not ready in time. Nothing of it runs. */
+  /** The process could not be launched, or was not ready in time. It is no longer running. */
   | { readonly event: 'startFailed'; readonly name: string }
   | { readonly event: 'exited'; readonly name: string; readonly isSuccess: boolean }
-  /** The watchdog has given up on the process. */
+  /** The watchdog has found the process unresponsive, and requests its termination. */
   | { readonly event: 'unresponsive'; readonly name: string }
   | { readonly event: 'execStarted'; readonly id: number; readonly name: string }
   | { readonly event: 'execEnded'; readonly id: number }
   | { readonly event: 'tick' }
 
-/** Work for the caller of `supervise`. Each `launch` ends with one `exited` or `startFailed`. */
+/**
+ * An action that the caller of `applySupervisorEvent` must perform. For each `launch`, the caller must eventually send one `exited` or
+ * `startFailed` event.
+ */
 export type SupervisorEffect =
   | { readonly effect: 'launch'; readonly spec: ProcessSpec }
-  /** `terminate` gives the process time to save its data. `kill` ends a process that is not ready yet. */
+  /** `terminate` gives the process a grace period to save its data. `kill` immediately kills a process that is not ready yet. */
   | { readonly effect: 'terminate' | 'kill'; readonly name: string }
   | { readonly effect: 'killExec'; readonly id: number }
   | { readonly effect: 'reportCrash'; readonly name: string; readonly isFirstStart: boolean }
   | { readonly effect: 'reportFirstStart'; readonly outcome: FirstStartOutcome }
-  /** Asks for a `tick`. Each call of `supervise` replaces the last request. */
+  /** Requests a `tick` event at this time. Each call of `applySupervisorEvent` cancels the previous request. */
   | { readonly effect: 'wake'; readonly atMs: number }
 
-/** Returns the state before any start. @param hasSnapshot whether the peer can undo an interrupted migration */
+/** Returns the supervisor's initial state, with all processes stopped. @param hasSnapshot whether the peer can undo an interrupted migration */
 export function createSupervisorState(specs: readonly ProcessSpec[], hasSnapshot: boolean): SupervisorState {
   return {
     processes: specs.map(spec => ({ spec, state: { phase: 'stopped' }, unsureUntilMs: 0 })),

@@ -1,8 +1,9 @@
-// Decides when each process of a program starts and stops, without I/O or a clock. An event first changes the processes that it names.
-// Then every process advances as far as the others allow.
+// Decides when each process of a program starts and stops, without I/O or a clock. An event first changes the processes that it names. Then
+// every process advances as far as the others allow.
 //
 // Processes that do not depend on each other start and stop at the same time. If one ends, the others keep running, and the next `start`
-// brings only that one back. A failed start does not interrupt the others, because a database may be creating its files.
+// brings only that one back. A process that fails to start does not interrupt the other starts, because a database may be creating its
+// files.
 
 import { invariant } from '@instar/core'
 import type { ProcessSpec } from './process-specs.js'
@@ -22,7 +23,7 @@ interface Turn {
   readonly state: SupervisorState
   readonly nowMs: number
   readonly effects: SupervisorEffect[]
-  /** Whether this event has ended a process that was migrating. */
+  /** Whether this event has stopped or crashed a process that was migrating. */
   hasInterrupted: boolean
 }
 
@@ -103,7 +104,7 @@ function retire(turn: Turn, process: Supervised): void {
   else rest(turn, process, next)
 }
 
-/** The check of a process may be waiting for one that the peer has put later. */
+/** Lets the processes that yield to this one start now. Its readiness check may be waiting for one of them, since the order is only a guess. */
 function endHeadStart(process: Supervised): void {
   if (process.state.phase === 'starting') process.state = { ...process.state, headStartEndsMs: 0 }
 }
@@ -111,7 +112,7 @@ function endHeadStart(process: Supervised): void {
 function markReady({ nowMs }: Turn, process: Supervised, isSure: boolean): void {
   if (!isIn(process, 'starting')) return
   const { firstStartMs, readyMs } = process.spec
-  // Without a period, the process advances to `running` in this turn.
+  // If `firstStartMs` is 0, the process advances to `running` within this same event.
   process.state = { phase: 'migrating', untilMs: nowMs + firstStartMs }
   process.unsureUntilMs = isSure ? 0 : nowMs + readyMs
 }
@@ -152,7 +153,7 @@ function maybeLaunch({ state, nowMs, effects }: Turn, process: Supervised, retry
   effects.push({ effect: 'launch', spec })
 }
 
-/** Whether a command or a process that is about to end still needs this process. */
+/** Whether an `instar exec` command, or a dependent process that is still stopping, needs this process. */
 function isInUse({ processes, execs }: SupervisorState, name: string): boolean {
   return (
     execs.some(each => each.name === name) ||
@@ -177,7 +178,7 @@ function toCrash(process: Supervised): RestingState {
   return { phase: 'crashed', isFirstStart: isIn(process, 'migrating') }
 }
 
-/** A first start has one outcome, and an interrupted one never counts as finished (R25). */
+/** Reports the outcome of the first start exactly once. An interrupted first start never counts as finished (R25). */
 function concludeFirstStart({ state, effects, hasInterrupted }: Turn): void {
   if (state.firstStart !== 'running') return
   if (!hasInterrupted && (!state.hasStarted || state.processes.some(isMigrating))) return
@@ -185,7 +186,7 @@ function concludeFirstStart({ state, effects, hasInterrupted }: Turn): void {
   effects.push({ effect: 'reportFirstStart', outcome: state.firstStart })
 }
 
-/** Returns 0 if the process waits for no time. */
+/** Returns the time at which the process next needs a `tick`, or 0 if it has no deadline. */
 function findDeadlineMs({ state }: Supervised): number {
   if (state.phase === 'queued') return state.retryAtMs ?? 0
   if (state.phase === 'starting') return state.headStartEndsMs

@@ -1,8 +1,9 @@
-// Data on which new code has run is set aside, not deleted (R24). That code may have answered a caller, emptied a queue, or moved files in
+// Data on which new code has run is set aside, not deleted (R24). That code may have served a caller, emptied a queue, or moved files in
 // from a folder that no rollback covers.
 //
-// So the record marks the state of an attempt as unique before any command runs on it. The record of a successful attempt lacks that
-// mark. After a failure or a kill, the mark stays, and the state is set aside like that of a failed trial (old-states.ts).
+// So before any command runs, the state record marks the state of an upgrade attempt as unique: it may hold data that no other state has. A
+// successful attempt removes that mark. After a failure or a kill, the mark stays, and the state is set aside like that of a failed trial
+// (old-states.ts).
 
 import { existsSync } from 'node:fs'
 import {
@@ -30,7 +31,10 @@ interface JobAccess extends Pick<ProgramJob, 'program' | 'values'> {
   readonly launcher: Pick<ProgramJob['launcher'], 'sandbox'>
 }
 
-/** Marks the state that a change is about to build. An upgrade through several versions resumes from `walked`, which needs the mark too. */
+/**
+ * Marks the state that an upgrade attempt is about to build as unique, so that a failure sets it aside instead of deleting it. A
+ * multi-version upgrade resumes from `walked`, which needs the mark too.
+ */
 export function markAttempt(meta: StateMeta, { spaces, current }: StateMeta): StateMeta {
   const mark = (each: StateMeta): StateMeta => markUnique(each, [spaces.object], current)
   return meta.walked === undefined
@@ -39,7 +43,8 @@ export function markAttempt(meta: StateMeta, { spaces, current }: StateMeta): St
 }
 
 /**
- * Marks the last state of an unfinished upgrade through several versions. The mark ends if that upgrade resumes and succeeds.
+ * Marks the last state of an unfinished multi-version upgrade as unique, so that it is never just deleted. The mark is removed if that
+ * upgrade resumes and succeeds.
  *
  * @returns undefined if the record needs no change
  */
@@ -49,7 +54,10 @@ export function markUnfinished(meta: StateMeta): StateMeta | undefined {
   return markUnique(meta, [spaces.object], current)
 }
 
-/** Describes the return to the recorded state. @param discarded a marked state whose files are deleted nevertheless */
+/**
+ * Returns which files to activate, keep and set aside in order to return to the recorded state.
+ * @param discarded a state whose files are deleted although it is marked as unique
+ */
 export function toOccupation(meta: StateMeta, discarded?: string): Occupation {
   const { walked, ...own } = meta
   const failed = dueToSetAside(own).flatMap(([space]) => (space === walked?.meta.spaces.object ? [] : space))
@@ -57,8 +65,8 @@ export function toOccupation(meta: StateMeta, discarded?: string): Occupation {
 }
 
 /**
- * Whether a migration can take data from a place that no rollback covers, or have callers. Its outgoing connections do not count, because
- * every migration may open some.
+ * Whether a migration can consume data that a rollback would not restore, such as from a kept volume or from direct callers. Outgoing
+ * connections do not count, because every migration may open some.
  */
 export function canTakeOutsideData(job: JobAccess): boolean {
   const { program } = job
@@ -70,7 +78,7 @@ export function canTakeOutsideData(job: JobAccess): boolean {
   )
 }
 
-/** Whether a program can write a folder or a declared database that no rollback covers. */
+/** Whether a program can write to a folder or a declared database that no rollback covers. */
 export function canWriteOutsideState(job: JobAccess): boolean {
   const { program, values } = job
   const { sandbox } = job.launcher
@@ -93,14 +101,14 @@ function listKeptVolumes({ program, values }: JobAccess): string[] {
   return foldersOf(program).filter(name => !covered.includes(name))
 }
 
-/** Whether a disk with data of the program lacks the room that the peer leaves to a running service. */
+/** Whether any disk with data of the program has less free space than the reserve that the peer leaves for the running service. */
 export async function isAnyDiskFull(environment: Environment): Promise<boolean> {
   for (const store of listPartDirectories(environment).map(storeOf).filter(existsSync))
     if ((await freeBytes(store)) < (await spareBytes(store))) return true
   return false
 }
 
-/** Checks that the retry of an upgrade has room. A rollback and a first attempt always pass. @throws InstarError DiskFull */
+/** Checks that there is enough disk space to retry an upgrade. A rollback and a first attempt always pass. @throws InstarError DiskFull */
 export async function assertRetryFits(
   environment: Environment,
   { rollBack, steps }: HostPlan,

@@ -11,9 +11,9 @@ import { deleteLeftOvers } from './old-states.js'
 /** How long the deletion of unused files waits for the requests that are running. */
 const delayMsMax = 50
 
-/** The slow work after a switch: it deletes unused files, and collects the warnings about the running program. */
+/** Does the slow work after a switch in the background: it deletes unused files, and collects warnings about the running program. */
 export class BackgroundCleanup {
-  /** Resolves when all work that has begun is over. Never rejects. */
+  /** Resolves when all cleanup work that has started is done. Never rejects. */
   done = Promise.resolve()
   readonly #gate: ProgramGate
   readonly #log: Logger
@@ -26,16 +26,16 @@ export class BackgroundCleanup {
     this.#log = log
   }
 
-  /** Sentences for the status. */
+  /** Warnings for `instar status`. */
   get warnings(): readonly string[] {
     return [...this.#warnings, ...this.#ownerWarnings]
   }
 
-  /** Begins the work for a program that runs on the state `meta`, after any earlier work. */
+  /** Queues a cleanup for the program that runs on the state `meta`, after any earlier cleanup. */
   begin(job: ProgramJob, meta: StateMeta): void {
     const { signal } = this.#cancelled
     this.done = this.done
-      // The callers that have waited for the program get their responses first.
+      // Yield first, so that the requests that were queued during the switch get their responses before the cleanup begins.
       .then(() => nextTurn())
       .then(() => this.#gate.awaitRunning(delayMsMax, signal))
       .then(() => deleteLeftOvers(job, meta, signal))
@@ -44,16 +44,16 @@ export class BackgroundCleanup {
       .catch((err: unknown) => this.#log.warn({ err }, 'old states could not be deleted; the next switch tries again'))
   }
 
-  /** Ends the work at its next safe point. Call it before any files move. */
+  /** Cancels the cleanup at its next safe point, and waits for that. Call it before moving any files. */
   async cancel(): Promise<void> {
     this.#cancelled.abort()
     await this.done
     this.#cancelled = new AbortController()
   }
 
-  /** Updates the warnings about owners that a snapshot cannot keep (R26). Never rejects. */
+  /** Updates the warnings about file owners that a snapshot cannot preserve (R26). Never rejects. */
   async checkOwners(job: ProgramJob, signal: AbortSignal): Promise<void> {
-    // The snapshot reports a folder that cannot be read.
+    // Errors are ignored here, because taking the snapshot will report an unreadable folder.
     const found = await findOwnerWarnings(job, signal).catch(() => [])
     if (!signal.aborted) this.#ownerWarnings = found
   }

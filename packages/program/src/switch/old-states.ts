@@ -1,5 +1,6 @@
-// What happens to the files of states that are out of use. The record lists the states that the operator can restore, and marks those with
-// writes that no other state has. Marked files are set aside. Files that the record does not name are deleted.
+// Cleans up the files of states that are no longer in use. The state record lists the states that the operator can restore, and marks as
+// unique those with writes that no other state has. The files of unique states are set aside. Files that the record does not name are
+// deleted.
 
 import type { OldState, StateMeta } from '@instar/core'
 import { dueToSetAside, oldStates, setAside, spacesOf, unmarkUnique } from '@instar/simulator-runtime/host'
@@ -17,7 +18,7 @@ import type { StateRecord } from './state-record.js'
 /** The generation numbers of the old states that must stay. */
 type Stay = readonly number[] | 'all'
 
-/** How long the snapshot of a rehearsal waits for its switch. */
+/** How long a snapshot that a rehearsal has prepared is kept for the real switch. */
 const preparedMsMax = 86_400_000
 
 /** Whether `releaseStates` would change the record. */
@@ -25,7 +26,10 @@ export function hasStatesToRelease(meta: StateMeta, stay: Stay): boolean {
   return keptOf(meta, stay).length < (meta.kept?.length ?? 0) || dueToSetAside(meta).length > 0
 }
 
-/** Removes old states from the record, and sets those aside that have unique writes. The mark stays until the move is on the disk. */
+/**
+ * Removes old states from the record, and sets aside those with unique writes. A state stays marked as unique until its move has been
+ * flushed to disk.
+ */
 export async function releaseStates(environment: Environment, record: StateRecord, stay: Stay): Promise<void> {
   const { db, directory, signal } = record.init
   await record.replace({ ...record.meta, kept: keptOf(record.meta, stay) })
@@ -36,7 +40,7 @@ export async function releaseStates(environment: Environment, record: StateRecor
   }
 }
 
-/** Sets aside the files of the marked states that are out of use, in the data folder and in all volumes (R24). It is safe to repeat. */
+/** Sets aside the files of unused states with unique writes, in the data folder and in all volumes (R24). It is idempotent. */
 export async function setDueFilesAside(environment: Environment, meta: StateMeta, signal: AbortSignal): Promise<void> {
   for (const [space, version] of dueToSetAside(meta)) {
     await setFilesAsideOnce(environment.stateDirectory, space, version, signal)
@@ -44,7 +48,10 @@ export async function setDueFilesAside(environment: Environment, meta: StateMeta
   }
 }
 
-/** Deletes the files and saved rows of all states that the record does not name, and sets aside the files that are due. */
+/**
+ * Deletes the files and database dumps of all states that the record does not name. Also sets aside the files of unused states with unique
+ * writes.
+ */
 export async function deleteLeftOvers(job: ProgramJob, meta: StateMeta, signal: AbortSignal): Promise<void> {
   await deleteOtherDirectories(job.stateDirectory, spacesOf(meta), signal)
   if (signal.aborted) return
@@ -56,7 +63,7 @@ export async function deleteLeftOvers(job: ProgramJob, meta: StateMeta, signal: 
   for (const each of listPartDirectories(job)) await deduplicateAside(each, signal)
 }
 
-/** Deletes the copies that only speed up the next release, if they are old or need the disk, or if the operator asks. */
+/** Deletes the copies that only speed up the next upgrade, if they are old, if disk space is short, or if the operator requests it. */
 export async function deleteSpareCopies(environment: Environment, isAsked: boolean): Promise<void> {
   for (const each of listPartDirectories(environment)) {
     await discardSnapshot(each, isAsked || !(await hasRoom(each)) ? 0 : preparedMsMax)
@@ -64,12 +71,15 @@ export async function deleteSpareCopies(environment: Environment, isAsked: boole
   }
 }
 
-/** Spares the next start of the peer the reading of large folders. No program may run any more. */
+/**
+ * Saves the file fingerprints of large folders, so that the peer need not read those folders again after its next start. No program may run
+ * afterwards.
+ */
 export async function saveAllFingerprints(environment: Environment): Promise<void> {
   for (const each of listPartDirectories(environment)) if (await isLarge(each)) await saveFingerprints(each)
 }
 
-/** Lists the old states, with the size of all their parts (R26). A shared file counts for the newest state that has it. */
+/** Lists the old states, each with the total size of its folders and dumps (R26). A file that several states share counts for the newest of them. */
 export async function listOldStates(environment: Environment, meta: StateMeta): Promise<readonly OldState[]> {
   const spaces = (meta.kept ?? []).toSorted((a, b) => b.generation - a.generation).map(each => each.spaces.object)
   const sizes = await sizesOfStates(listPartDirectories(environment), environment.databases, spaces)

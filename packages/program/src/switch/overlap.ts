@@ -14,15 +14,15 @@ import { rootNamesOf } from '../files/roots.js'
 import type { ProgramJob } from '../launch/environment.js'
 import { choicesFor } from '../network/endpoint-binding.js'
 
-/** Has neither field if the authors have not asked for an overlap, or if no other release runs. */
+/** Whether two releases overlap, or why not. Both fields are absent if the authors have not requested an overlap, or if no other release runs. */
 export type OverlapDecision = Pick<RehearsedState, 'overlaps' | 'whyNoOverlap'>
 
-/** Decides for the switch from the `running` release to `next`, which is the program of `plan`. */
+/** Decides whether `next`, the program of `plan`, can start while the `running` release still serves. */
 export function decideOverlap(plan: HostPlan, running: ProgramJob | undefined, next: ProgramJob): OverlapDecision {
   if (running === undefined || running.version === next.version) return {}
   const [older, newer] = plan.rollBack === undefined ? [running, next] : [next, running]
   if (newer.program.overlap !== true) return {}
-  // The migration of the older release belongs to an earlier upgrade.
+  // Ignore the migration of the older release, because it belongs to an earlier upgrade.
   const migrated = { ...older, program: { ...older.program, migrate: undefined } }
   const whyNoOverlap = obstacleOfRelease(newer) ?? obstacleOfRelease(migrated) ?? obstacleOfSwitch(plan, running, next)
   return whyNoOverlap === undefined ? { overlaps: true } : { whyNoOverlap }
@@ -47,7 +47,7 @@ function obstacleOfSwitch(plan: HostPlan, running: ProgramJob, next: ProgramJob)
     return `version ${next.version} runs a command after a restore`
   if (!isDataFolderUnused(next.stateDirectory)) return 'the data folder is adopted, or has files'
   if (pinned !== undefined) return `the operator has pinned the endpoint ${pinned.name}`
-  // Two mounts that write to one root would damage it.
+  // Releases with the same image share one writable layer, which two overlay mounts at once would corrupt.
   const isSameImage = rootNamesOf(next.program).some(name => rootNamesOf(running.program).includes(name))
   return isSameImage ? 'both have the same image, whose files only one of them may change' : undefined
 }

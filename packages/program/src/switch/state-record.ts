@@ -14,7 +14,7 @@ import {
 import { findAdopted } from '../files/adopted.js'
 import { makeDirectory } from '../files/directories.js'
 
-/** Says whose record a state directory holds. */
+/** The directory of a state record, and the network to which the record must belong. */
 export interface RecordPlace {
   readonly stateDirectory: string
   readonly network: string
@@ -28,18 +28,18 @@ interface OpenInit extends RecordPlace {
   readonly onRecord?: (meta: StateMeta) => void
 }
 
-/** How long to wait for the host of a killed peer, which may still have the database open. */
+/** How long to wait for the host process of a killed peer, which may still have the database open. */
 const lockedMs = 10_000
 
-/** Whether a plan has simulation objects, which need a host. */
+/** Whether a plan has translators (simulation objects), which need a host process. */
 export function hasTranslators({ past, future }: HostPlan): boolean {
   return past.length + future.length > 0
 }
 
 /**
- * The open record of a program's state, which says which version runs on which files. It lies in a database, as the record of a class
- * does. Translators keep their own states there, so their host can write to that folder. It must have ended before the peer opens the record, or
- * it could lead the peer through a link.
+ * The record that says which version of a program runs on which files. It is stored in a database, like the record of a class. Translators
+ * keep their own states there, so their host process can write to that folder. That process must have exited before the peer opens the
+ * record, or it could redirect the peer with a symbolic link.
  */
 export class StateRecord {
   readonly init: RecordInit
@@ -54,7 +54,7 @@ export class StateRecord {
   }
 
   /**
-   * Opens the record. A new peer gets `first`, or else a record of its adopted files or of an empty folder.
+   * Opens the record. If none exists yet, writes `first`, or else a record for the adopted files or for an empty folder.
    *
    * @throws InstarError StateDamaged, WrongNetwork, DataDirectoryInUse, DiskFull
    */
@@ -80,7 +80,7 @@ export class StateRecord {
     return this.#stored.meta
   }
 
-  /** Records a change. If this fails, the disk may have either record. */
+  /** Records a change. If this fails, the disk may have either the old or the new record. */
   async write(change: StateChange, traces?: StateMeta['traces']): Promise<void> {
     this.#written(await change.record(defined({ traces })))
   }
@@ -90,7 +90,7 @@ export class StateRecord {
     this.#written(await writeRecord(this.init, { ...this.#stored, meta }))
   }
 
-  /** Prepares the record for calls. A host of translators adds and drops their states itself. */
+  /** Finalizes the record before the program serves calls. If the plan has translators, their host process adds and drops their states itself. */
   async settle(): Promise<StateMeta> {
     this.#written(await settleRecord(this.init, hasTranslators(this.init.plan) ? undefined : { past: [], future: [] }))
     return this.meta

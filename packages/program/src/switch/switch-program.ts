@@ -1,7 +1,7 @@
-// The two kinds of switch of a program. Their shared steps are in switch-steps.ts.
+// The two kinds of switch of a program: stop then start, or an overlap. Their shared steps are in switch-steps.ts.
 //
-// The record alone decides which state is current, and it is written only after the new program is ready. So after a failure or a kill at
-// any line, the next switch moves the recorded files back into the data folder, and goes on from there (R13).
+// Only the state record decides which state is current, and it is written only after the new program is ready. So after a failure or a kill
+// at any point, the next switch moves the recorded files back into the data folder, and continues from there (R13).
 
 import { randomBytes } from 'node:crypto'
 import { invariant, type StateMeta } from '@instar/core'
@@ -28,9 +28,9 @@ import {
 } from './switch-steps.js'
 
 /**
- * Replaces the running program, if any, by the program of a plan, and brings the state to that version. After a failure, no program runs,
- * unless the failure came before calls were held. In an overlap, the old program runs on unless the record was already open.
- *
+ * Replaces the running program, if any, with the program of a plan, and brings the state to that version. After a failure, no program runs,
+ * unless the failure came before requests were queued. In an overlap, the old program keeps running unless the state record was already
+ * open.
  * @throws InstarError
  */
 export async function switchProgram(init: ProgramSwitch): Promise<StateMeta> {
@@ -54,7 +54,10 @@ export async function switchProgram(init: ProgramSwitch): Promise<StateMeta> {
   }
 }
 
-/** The usual switch: copy ahead, hold the callers, stop, snapshot, migrate, start, record. */
+/**
+ * The usual switch: copy files in advance, queue requests, stop the old program, take a snapshot, migrate, start the new program, and write
+ * the state record.
+ */
 async function stopThenStart(init: Switching): Promise<StateMeta> {
   const { runner, clock, job } = init
   if (runner.running !== undefined) await prepareSandboxes(job)
@@ -62,19 +65,19 @@ async function stopThenStart(init: Switching): Promise<StateMeta> {
   await awaitWork(init, 'all')
   clock.hold()
   const record = await openRecord(init, () => runner.stop())
-  // Each version starts once, because many programs then convert their files.
+  // Each intermediate version starts once too, because many programs convert their files at startup.
   await applyChanges(init, record, async (change, version) => {
     const next = { ...version, ...describeUpgrade(init, change) }
     const space = change.to.spaces.object
     const migrations = commandsOf(init, change.step)
     if (change.made === undefined) {
-      // A member of a cluster has no snapshot.
+      // A replicated program, which is a node of a cluster, gets no snapshot.
       await runner.stop()
       if (change.step?.program?.setsOwners) await next.containers?.setOwners(next)
       await runner.migrate(next, space, migrations)
       await runner.start(next, space)
     } else {
-      // The version before may be in its first start (R25).
+      // The previous version may still be migrating in its first start, which the stop must not interrupt (R25).
       await runner.started?.processes.awaitMigrations(init.signal)
       await runner.stop()
       await runner.start(next, space, await convert(init, change, record.meta, migrations))
@@ -84,14 +87,14 @@ async function stopThenStart(init: Switching): Promise<StateMeta> {
 }
 
 /**
- * The overlap (overlap.ts): start, snapshot, record, hand over the callers, stop. Neither release uses the files that the snapshot covers,
- * so the old one serves until the record is written.
+ * The switch with an overlap (overlap.ts): start the new program, take a snapshot, write the state record, hand over the callers, and stop
+ * the old program. Neither release uses the files that the snapshot covers, so the old one serves until the record is written.
  */
 async function startThenStop(init: Switching): Promise<StateMeta> {
   const { runner, clock, plan } = init
   await copyAhead(init)
   if (!(await startBeside(init))) return stopThenStart(init)
-  // The rest is short. If a halt interrupted it, the old program would have to restart.
+  // The remaining steps are short, and cannot be aborted. If a halt interrupted them, the old program would have to restart.
   const rest = { ...init, signal: new AbortController().signal }
   const record = await openRecord(rest)
   await applyChanges(rest, record, async change => {
@@ -107,7 +110,7 @@ async function startThenStop(init: Switching): Promise<StateMeta> {
 }
 
 /**
- * Starts the new program while the old one serves. A failure changes neither the record nor the data folder.
+ * Starts the new program while the old one serves. A failure changes neither the state record nor the data folder.
  *
  * @returns false if a rollback has to stop the running program first
  */
@@ -118,14 +121,14 @@ async function startBeside(init: Switching): Promise<boolean> {
   clock.reached('loaded', { startsBeside: true })
   const current = meta.spaces.object
   const before = plan.rollBack === 'copy' ? withCopyFor(meta, plan.object).before?.spaces.object : current
-  // The state of an upgrade gets its name only when the record is open.
+  // An upgrade uses a temporary name for its state, because the real name is known only once the state record is open.
   const next = (plan.rollBack && before) ?? `beside.${job.version}.${randomBytes(4).toString('hex')}`
   try {
     await runner.startBeside(job, { current, next }, plan.rollBack === undefined && !plan.steps.at(-1)?.isRevert)
   } catch (error) {
     if (plan.rollBack === undefined) throw failedAt(job.version, error)
     signal.throwIfAborted()
-    // The bad release may hold what the good one needs, such as a lock, the memory or all connections to the database.
+    // Fall back to stopping first. The bad release may hold what the good one needs, such as a lock, memory or all database connections.
     await runner.stopBeside()
     init.onNoOverlap?.(`version ${job.version} could not start while version ${meta.current} was running`)
     return false

@@ -48,31 +48,31 @@ export interface ProgramSwitch extends RecordPlace {
   readonly runner: ProgramRunner
   /** The operator's configuration values. */
   readonly values: ConfigValues
-  /** The record of the state before the switch. Without it, no files are copied ahead. */
+  /** The state record from before the switch. If it is absent, no files are copied in advance. */
   readonly meta?: StateMeta | undefined
   readonly clock: SwitchClock
   readonly signal: AbortSignal
-  /** Ends the host of the translators, which must not run while the record is open. */
+  /** Stops the translators' host process, which must not run while the state record is open. */
   readonly closeHost?: () => Promise<void>
-  /** Starts the translators, and lets the callers through. Returns the newest record. A rehearsal has no callers. */
+  /** Starts the translators, and opens the gate for requests. Returns the newest state record. Absent in a rehearsal, which has no callers. */
   readonly release?: (recorded: StateMeta) => Promise<StateMeta>
-  /** Runs while no process has the state open. */
+  /** Work to run while no process has the state open, such as a backup. */
   readonly whileClosed?: (() => Promise<void>) | undefined
-  /** Runs if the switch has to stop the old program first, although the authors allow an overlap. */
+  /** Called if the switch has to stop the old program first, although the authors allow an overlap. */
   readonly onNoOverlap?: (why: string) => void
-  /** Runs whenever the switch has read or written the record. */
+  /** Called whenever the switch has read or written the state record. */
   readonly onRecord?: (meta: StateMeta) => void
 }
 
-/** A switch that has begun. */
+/** A switch in progress: its inputs, and the job of the target version. */
 export interface Switching extends ProgramSwitch {
-  /** The commands of the version to which the switch leads. */
+  /** The job of the version to which the switch leads. */
   readonly job: ProgramJob
-  /** Runs once the record is open, so that a failed switch can close it. */
+  /** Called once the state record is open, so that a failed switch can close it. */
   readonly onOpen: (record: StateRecord) => void
 }
 
-/** Describes the commands of one version of a plan. */
+/** Creates the job that runs the commands of one version, with the limits of the plan. */
 export function jobOf(
   { runner, plan: { limits }, values, signal }: Pick<ProgramSwitch, 'runner' | 'plan' | 'values' | 'signal'>,
   { version, program }: { readonly version: number; readonly program?: ProgramPlan | undefined }
@@ -81,7 +81,10 @@ export function jobOf(
   return runner.jobOf({ version, program }, { limits, values, signal })
 }
 
-/** Says how a change of the version affects the starts on its data. A rollback migrates nothing unseen. */
+/**
+ * Returns the job fields that mark a start as part of an upgrade, so that it may migrate data. They are empty for a rollback, whose start
+ * is not expected to migrate.
+ */
 export function describeUpgrade(
   { plan }: ProgramSwitch,
   { from, made }: StateChange
@@ -90,7 +93,10 @@ export function describeUpgrade(
   return { upgrade: made === undefined ? 'withoutSnapshot' : 'withSnapshot', previousVersion: from.current }
 }
 
-/** Finds the failures of a switch that no running process can have caused. It starts no process, and stops none (R27). */
+/**
+ * Checks the preconditions of a switch that do not depend on any running process, such as its configuration. It starts and stops no process
+ * (R27).
+ */
 export async function assertSwitchable(init: ProgramSwitch): Promise<void> {
   const { plan, meta } = init
   const job = jobOf(init, plan.object)
@@ -99,12 +105,12 @@ export async function assertSwitchable(init: ProgramSwitch): Promise<void> {
 }
 
 /**
- * Unpacks the new release while the old one serves, and finds failures for which the old one need not stop. For example, another version
- * needs the own databases saved.
+ * Unpacks the new release while the old one serves, and detects failures before the old one is stopped. For example, a version change must
+ * dump the program's own databases, so their servers must respond.
  */
 export async function prepare({ plan, runner, meta, clock, job, whileClosed }: Switching): Promise<void> {
   await runner.prepare(plan, job)
-  // A restart skips this check, because it is the remedy for a program that has taken all processes.
+  // A plain restart skips this check, because a restart is the remedy for a program that has used up the process limit.
   if (whileClosed !== undefined) await assertNetworkPossible(job)
   const savesDatabases = whileClosed !== undefined || (meta !== undefined && meta.current !== job.version)
   const outcome = savesDatabases ? await job.databaseWatch?.check(job.program, 'own') : undefined
@@ -113,7 +119,11 @@ export async function prepare({ plan, runner, meta, clock, job, whileClosed }: S
   clock.reached('loaded')
 }
 
-/** Prepares the snapshot or the return to one, so that only the last changes are copied while calls wait. @throws InstarError DiskFull, StateDamaged */
+/**
+ * Copies most files for a snapshot, or for a rollback to one, while the program still serves. Only the last changes then have to be copied
+ * while calls wait.
+ * @throws InstarError DiskFull, StateDamaged
+ */
 export async function copyAhead({ plan, runner, meta, clock, signal }: ProgramSwitch): Promise<void> {
   const { stateDirectory, volumes, isDurable, launcher } = runner.environment
   const isDue = createThrottle({ spanMs: 1000, now: () => performance.now() })
@@ -144,39 +154,39 @@ export async function copyAhead({ plan, runner, meta, clock, signal }: ProgramSw
 }
 
 /**
- * Lets the running program finish its work, while it still serves. A rollback does not wait, because it may set new writes aside.
- *
- * @param which before an overlap, only the release that is still leaving from the last overlap has to finish
+ * Waits for the running program to finish its requests, transfers and jobs, while it still serves. A rollback does not wait, because the
+ * writes made meanwhile might be set aside.
+ * @param which `leaving` before an overlap, when only the old release of the previous overlap has to finish
  * @throws InstarError Stopped with the reason `unsettled`, if the program has begun work that the switch must not interrupt
  */
 export async function awaitWork({ plan, runner, clock, signal }: ProgramSwitch, which: Requests): Promise<void> {
   const { gate, running } = runner
   const { drainMs } = plan.limits
-  // A backup restarts the program with the plan of its last upgrade, whose patience does not apply.
+  // A backup restarts the program with the plan of its last upgrade. That plan's grace periods (`patience`) do not apply to the restart.
   const isRestart = running === undefined || running.job.version === plan.object.version
   const patience = isRestart ? undefined : plan.patience
-  // A rollback, a revert or a repair does not wait for an upload.
+  // A rollback, a revert or a repair aborts long uploads and downloads instead of waiting for them.
   if (!isRestart && patience === undefined) await gate.cutTransfers(signal, which)
   if (plan.rollBack === undefined && which === 'all') await gate.awaitRunning(drainMs, signal)
   const onWait = (): void => clock.reached('loaded', { awaitsTransfers: true })
   if (patience !== undefined) await gate.awaitTransfers({ ...patience, drainMs }, signal, onWait, which)
   signal.throwIfAborted()
   if (patience?.mustSettle !== true) return
-  // No request may begin a job between this check and the stop. A leaving release gets no new requests.
+  // Queue requests during the check, so that none can start a job between the check and the stop. A leaving release gets no new requests anyway.
   assertSettled(await (which === 'all' ? gate.holdDuring(() => whyUnsettled(runner)) : whyUnsettled(runner)))
 }
 
-/** Runs the `settled` check. Returns undefined if it passes. */
+/** Runs the program's `settled` check. Returns why it failed, or undefined if it passed. */
 export function whyUnsettled(runner: ProgramRunner): Promise<string | undefined> {
   return runner.check(readyCheckMs, 'settled').then(each => each?.words, messageOf)
 }
 
-/** @throws InstarError Stopped with the reason `unsettled`, if the check has failed */
+/** Throws if the program's `settled` check has returned a failure message. @throws InstarError Stopped with the reason `unsettled` */
 export function assertSettled(words: string | undefined): void {
   if (words !== undefined) throw new InstarError('Stopped', words, { detail: { reason: 'unsettled' } })
 }
 
-/** Ends the translators, and opens the record. `stop` runs as late as it can, so that the old program answers meanwhile. */
+/** Stops the translators, and opens the state record. `stop` runs as late as possible, so that the old program keeps serving meanwhile. */
 export async function openRecord(init: Switching, stop?: () => Promise<void>): Promise<StateRecord> {
   const { runner, clock, whileClosed } = init
   const open = async (): Promise<StateRecord> => {
@@ -186,7 +196,7 @@ export async function openRecord(init: Switching, stop?: () => Promise<void>): P
   }
   clock.reached('holding')
   await init.closeHost?.()
-  // After a failure, the second try reports the error.
+  // Try to open the record before the stop, to shorten the pause. If that fails, the second attempt below reports the error.
   const early = runner.running && !whileClosed ? await open().catch(() => undefined) : undefined
   await stop?.()
   clock.reached('drained')
@@ -197,7 +207,7 @@ export async function openRecord(init: Switching, stop?: () => Promise<void>): P
   return record
 }
 
-/** Brings the state to the version of the plan. `apply` makes each change of the version, which is recorded only after it has succeeded. */
+/** Brings the state to the version of the plan. `apply` performs each version change, which is recorded only after it has succeeded. */
 export async function applyChanges(
   init: Switching,
   record: StateRecord,
@@ -212,7 +222,8 @@ export async function applyChanges(
     const { from, to, step } = change
     const next = to.current === job.version ? job : jobOf(init, { version: to.current, program: step?.program })
     const traces = plan.rollBack === 'exact' ? await tracesOf(job, from, to) : undefined
-    // R24: the mark is on the disk before new code runs. The data of a rehearsal is only a copy.
+    // R24: durably mark the state as unique before new code runs, so that a failure sets it aside. A rehearsal skips this, because its data
+    // is only a copy.
     if (change.made !== undefined && job.isDurable) await record.replace(markAttempt(record.meta, to))
     try {
       await apply(change, next)
@@ -225,7 +236,10 @@ export async function applyChanges(
   }
 }
 
-/** Starts the program, unless a change has done that, and closes the record. New data first gets `onUpgrade`, until that has succeeded. */
+/**
+ * Starts the program, unless a version change has already done that, and closes the state record. On newly created data, `onUpgrade` runs
+ * before each start until it has succeeded once.
+ */
 export async function finish({ runner, job }: Switching, record: StateRecord): Promise<StateMeta> {
   const { isNew, ...setUp } = record.meta
   if (isNew !== undefined) {
@@ -236,7 +250,8 @@ export async function finish({ runner, job }: Switching, record: StateRecord): P
   try {
     if (runner.started === undefined) await runner.start(job, meta.spaces.object)
   } catch (error) {
-    // The status must name the data of a failed attempt, also while no program starts. The next start repeats a failed move.
+    // Set the data of a failed attempt aside now, so that the status names it even while no program starts. If the move fails, the next
+    // start retries it.
     await setDueFilesAside(job, meta, job.signal).catch(() => undefined)
     throw error
   }
@@ -244,18 +259,18 @@ export async function finish({ runner, job }: Switching, record: StateRecord): P
   return meta
 }
 
-/** Deletes the copies of `copyAhead`, unless a rehearsal uses them. @param keptMs see `discardSnapshot` */
+/** Deletes the snapshots that `copyAhead` has prepared, unless a rehearsal uses them. @param keptMs see `discardSnapshot` */
 export async function discardSnapshots({ environment, rehearsal }: ProgramRunner, keptMs = 0): Promise<void> {
   if (rehearsal === undefined) for (const each of listPartDirectories(environment)) await discardSnapshot(each, keptMs)
 }
 
-/** Brings the files of the recorded state into the data folder, where a failed or interrupted attempt may have left its own. */
+/** Moves the files of the recorded state into the data folder, which may still hold the files of a failed or interrupted attempt. */
 async function useRecordedFiles({ runner }: ProgramSwitch, meta: StateMeta, discarded?: string): Promise<void> {
   await runner.occupy(toOccupation(meta, discarded), new AbortController().signal)
   await openDirectory(runner.environment.stateDirectory, meta.spaces.object)
 }
 
-/** Builds the files of one change. The migration and its reverse both belong to the newer version. */
+/** Takes a snapshot, and runs the migrations of one version change. A migration and its reverse both run with the files of the newer version. */
 export async function convert(
   init: ProgramSwitch,
   change: StateChange,
@@ -267,7 +282,7 @@ export async function convert(
   const isReverse = plan.rollBack !== undefined
   const newer = jobOf(init, { version: isReverse ? from.current : to.current, program: step?.program })
   await runner.occupy({ space: from.spaces.object }, signal)
-  // Without this, the disk could fill up with one state for each version.
+  // Delete unused states first. Otherwise a multi-version upgrade could fill the disk with one state for each version.
   await deleteOtherDirectories(newer.stateDirectory, spacesOf(recorded), signal)
   clock.reached('transforming', { transform: { to: to.current, done: 0 } })
   try {
@@ -285,7 +300,10 @@ export async function convert(
   }
 }
 
-/** Undoes a failed migration that had only the snapshot's data. Its files are deleted if they would keep the old program down (R24, R27). */
+/**
+ * Undoes a failed migration that had access only to data that the snapshot also has. Its files are deleted instead of set aside if a full
+ * disk would keep the old program down (R24, R27).
+ */
 async function returnOrDiscard(init: ProgramSwitch, recorded: StateMeta, attempt: string): Promise<void> {
   const discard = (): Promise<void> => useRecordedFiles(init, recorded, attempt)
   if (await isAnyDiskFull(init.runner.environment)) return discard()
@@ -295,7 +313,7 @@ async function returnOrDiscard(init: ProgramSwitch, recorded: StateMeta, attempt
   })
 }
 
-/** Returns the commands that one change of the version runs. */
+/** Lists the migration commands of one version change: the forward ones for an upgrade, or the reverse one for a rollback. */
 export function commandsOf(init: ProgramSwitch, step: StateChange['step']): Migration[] {
   if (step === undefined) return []
   if (init.plan.rollBack === undefined) return migrationsOf(step, each => jobOf(init, each))
@@ -303,7 +321,7 @@ export function commandsOf(init: ProgramSwitch, step: StateChange['step']): Migr
   return commandOf(jobOf(init, { version: step.from, program: step.program }), 'reverse')
 }
 
-/** Keeps the files and rows of the state `from` as a snapshot. The data folder continues as `to`, and gets the migrations. */
+/** Saves the files and databases of the state `from` as a snapshot. The data folder then becomes the state `to`, and the migrations run on it. */
 export function snapshotAndMigrate(
   runner: ProgramRunner,
   newer: ProgramJob,
@@ -323,7 +341,7 @@ export function snapshotAndMigrate(
   })
 }
 
-/** Describes what a trial leaves in the files that the old version takes over. */
+/** Lists up to five paths that the trial of the new version has added to the files that the old version takes over. */
 async function tracesOf({ stateDirectory }: ProgramJob, from: StateMeta, to: StateMeta): Promise<StateMeta['traces']> {
   const old = from.kept?.findLast(each => each.current === to.current)
   const snapshot = old && (await findDirectory(stateDirectory, old.spaces.object))

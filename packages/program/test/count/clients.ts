@@ -3,7 +3,10 @@ import { once } from 'node:events'
 import { countDatabase } from '../../src/count/server-inventory.js'
 import type { Dialect } from '../../src/count/sql-dialects.js'
 
-/** Counts a database through a real client. Returns a line for each gap and each table. `~` marks a column that varies. */
+/**
+ * Counts the rows of a database through its real command-line client. Returns one line for each part that could not be counted, and one for
+ * each table. `~` marks a column whose values vary.
+ */
 export async function countThrough(dialect: Dialect, words: readonly string[], env: Record<string, string>) {
   const start = async () => {
     const child = spawn('/usr/bin/env', words, { env: { PATH: '/usr/bin:/usr/sbin', ...env } })

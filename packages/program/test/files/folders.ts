@@ -18,13 +18,16 @@ export function temporary(parent: string): string {
   return path
 }
 
-/** Makes all files look old, so that the snapshot relies on their times. */
+/** Advances the clock by a minute, so that all files look old enough for the snapshot to trust their timestamps. */
 export function skipAhead(): void {
   vi.setSystemTime(Date.now() + 60_000)
   onTestFinished(() => void vi.useRealTimers())
 }
 
-/** Abandons `work` before its n-th change to a directory, without running any cleanup. Returns false if `work` ends before that. */
+/**
+ * Simulates a crash: `work` hangs for ever at its directory change number `step`, so none of its cleanup runs. Returns false if `work` ends
+ * before that change.
+ */
 export async function crashAt(step: number, work: () => Promise<void>): Promise<boolean> {
   const crashed = Promise.withResolvers<boolean>()
   let count = 0
@@ -34,7 +37,7 @@ export async function crashAt(step: number, work: () => Promise<void>): Promise<
       ++count < step ? real(...args) : new Promise<undefined>(() => crashed.resolve(true))
     )
   }
-  // The swap then tries again without the synchronous call.
+  // A synchronous rename cannot be made to hang, so make it fail. The code under test then falls back to the asynchronous rename.
   vi.spyOn(fs, 'renameSync').mockImplementation(() => {
     throw new Error('this call cannot be abandoned')
   })

@@ -11,7 +11,7 @@ export const start = `mkdir -p a/deep b locked; for n in one two a/x a/y a/deep/
   ln a/x b/twin; ln -s one link; touch -d 2020-01-01 a/x b/x one two; chmod 555 locked`
 export const trial = 'echo ONE > one; touch -d 2020-01-01 one; echo >> a/x; mv a/deep new; chmod 700 b'
 
-/** A data folder with its snapshots. It keeps a listing of each state that it has left. */
+/** A data folder with its snapshots. It records a file listing of each state before it leaves that state, so that tests can verify a restore. */
 export class States {
   readonly kept = new Map<string, string>()
   current = 's0'
@@ -46,7 +46,10 @@ export class States {
     await folder.takeSnapshot(this.state, { from: this.current, to: (this.current = `s${++this.#count}`) }, signal)
   }
 
-  /** The listing counts the names of each file, so it also shows a shared file in the data. */
+  /**
+   * Restores a snapshot, and compares its files with the recorded listing. The listing includes hard link counts, so it also reveals a file
+   * that the data folder shares with a snapshot.
+   */
   async enter(space: string, where = ''): Promise<void> {
     await folder.occupy(this.state, { space, keep: [...this.kept.keys()] }, signal)
     this.current = space

@@ -3,7 +3,7 @@ import { specifyProcesses, type Observation, type StartFacts } from '../../src/s
 
 type Fields = Partial<NonNullable<ProgramPlan['processes']>[string]>
 
-/** A service, and how it has behaved under the previous version and under its own. */
+/** One service of a test stack. `previous` and `own` are what the peer has observed of it under the previous version and under this version. */
 export interface Service extends Fields {
   readonly container?: NonNullable<ProgramPlan['image']>['container']
   readonly previous?: Observation | undefined
@@ -11,14 +11,14 @@ export interface Service extends Fields {
 }
 
 export interface StackOptions extends Pick<StartFacts, 'upgrade'>, Pick<ProgramPlan, 'endpoints'> {
-  /** Makes a program without containers. */
+  /** If true, the services are plain processes instead of containers. */
   readonly isFolder?: boolean
 }
 
 export const checked = { ready: ['check'] }
 export const unchanged = { previous: { isSame: true, listens: false } }
 
-/** Returns the rules for a stack, whose main service is `app`. */
+/** Builds the supervisor's process specifications for a stack of services. The main service is `app`. */
 export function specifyStack(services: Record<string, Service>, { upgrade, endpoints, isFolder }: StackOptions = {}) {
   const entries = Object.entries(services).map(([name, { container = {}, ...fields }]) => [
     name,

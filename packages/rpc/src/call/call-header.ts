@@ -24,7 +24,7 @@ export interface CallHeader {
   readonly session?: string | undefined
   /** The sequence number of the request in its session, starting at 1. It is 0 without a session. */
   readonly seq: number
-  /** All requests with a lower sequence number are done: the caller has their answers and will not retry them. */
+  /** All requests with a lower sequence number are done: the caller has their responses and will not retry them. */
   readonly doneBelow: number
   /** Whether an earlier attempt of this request may have run (§12). Set only if the call has a session. */
   readonly isRepeat?: boolean | undefined
@@ -36,7 +36,7 @@ export interface CallHeader {
   readonly revision?: number
   /** The caller's peer id. Set only in calls from a peer process to its host process. */
   readonly caller?: string
-  /** Numbers a run of a watched query. Set only in calls from a peer process to its host process. */
+  /** Identifies one run of a watched (live) query. Set only in calls from a peer process to its host process. */
   readonly watchId?: number
   /** The id of the destination peer. Set only in outgoing calls that a host process passes to its peer process. */
   readonly peer?: string
@@ -46,7 +46,7 @@ export interface CallHeader {
   readonly hops?: number
   /** The chain of methods that led to this call, for error messages; at most 200 bytes. See `extendTrail` in the core. */
   readonly trail?: string
-  /** A W3C trace context in version 00. A peer before 0.5.0 refuses a header with this field. */
+  /** A W3C trace context (format version 00). A peer that runs a release before 0.5.0 rejects a header with this field. */
   readonly traceparent?: string | undefined
 }
 

@@ -1,5 +1,5 @@
 /**
- * The built-in query with which a client asks a peer for the addresses of a member. Its body is the member's id as text, and its result
- * has one address in each line. The peer ignores the class and the version in its header.
+ * The name of the built-in query with which a client requests a member's addresses from a peer. The request body is the member's id as
+ * text, and the result has one address per line. The peer ignores the class and the version in the call header.
  */
 export const locateMethod = '$locate'

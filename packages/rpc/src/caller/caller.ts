@@ -13,14 +13,21 @@ export interface Call extends Pick<CallHeader, 'className' | 'version' | 'method
   /** Time limit for the whole call, including retries. */
   readonly remainingMs: number
   readonly signal?: AbortSignal
-  /** Makes each attempt through `send`, at a version of its own choice. By default, every attempt goes to the call's version. */
+  /**
+   * Lets the caller choose the class and version for each attempt: the function calls `send` with its choice. By default, every attempt
+   * uses the call's own class and version.
+   */
   readonly address?: (send: (at: Address) => Promise<Uint8Array>) => Promise<Uint8Array>
 }
 
 type Address = Pick<CallHeader, 'className' | 'version'>
 
 export interface CallerInit {
-  /** Returns a channel to the peer and opens one if necessary. Only a peer's channel to itself has no hello. @throws CallError */
+  /**
+   * Returns a channel to the peer, and opens one if necessary. `hello` is the other end's handshake message, and is absent only on a peer's
+   * channel to itself.
+   * @throws CallError
+   */
   readonly reach: (
     peer: string,
     options: { readonly signal?: AbortSignal | undefined; readonly withinMs: number }
@@ -271,7 +278,10 @@ class RetriedCall<T> {
     return true
   }
 
-  /** Pauses until the next round. @throws CallError if there is no next round */
+  /**
+   * Waits for the backoff delay before the next round of attempts.
+   * @throws CallError if the call is not retried
+   */
   async #wait(outcome: CallError): Promise<void> {
     const { signal, random = Math.random } = this.#init
     const canHelp = isRetryable(outcome.code) && signal?.aborted !== true
@@ -307,7 +317,7 @@ class RetriedCall<T> {
   }
 }
 
-/** Returns the pause before the next round in milliseconds. Undefined if no time is left for another attempt. */
+/** Returns the delay before the next round of attempts, in milliseconds. Returns undefined if no time is left for another attempt. */
 function delayBefore(retry: number, error: CallError, remainingMs: number, random: () => number): number | undefined {
   const { retryAfterMs } = error.detail
   const wantedMs =
@@ -315,11 +325,11 @@ function delayBefore(retry: number, error: CallError, remainingMs: number, rando
       ? backoffMs(retries, retry) * (0.5 + 0.5 * random())
       : Math.min(Math.max(retryAfterMs, 1), retryAfterMsMax) * (1 + 0.25 * random())
   if (wantedMs + attemptMsMin <= remainingMs) return wantedMs
-  // The pause would end after the deadline. Make one last attempt just before the deadline, because it is cheap and often succeeds.
+  // The delay would end after the deadline. Make one last attempt just before the deadline, because it is cheap and often succeeds.
   return remainingMs > 2 * attemptMsMin ? remainingMs - attemptMsMin : undefined
 }
 
-/** Waits for `ms`. Returns false if the signal ended the pause early. */
+/** Waits for `ms`. Returns false if the signal aborted the wait early. */
 export function sleep(ms: number, signal: AbortSignal | undefined): Promise<boolean> {
   return new Promise(resolve => {
     const onAbort = (): void => done(false)

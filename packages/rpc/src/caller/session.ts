@@ -5,7 +5,7 @@ import type { CallKind } from '../call/call-header.js'
 export interface RequestId {
   readonly session: string
   readonly seq: number
-  /** All requests with a lower sequence number are done: the caller has their answers. */
+  /** All requests with a lower sequence number are done: the caller has their responses. */
   readonly doneBelow: number
   /** Whether an earlier attempt may have run. */
   readonly isRepeat: boolean
@@ -20,7 +20,10 @@ export interface SessionRequest {
   end(): void
 }
 
-/** Asks the peer for a new session, without retries, and returns its name. @throws CallError */
+/**
+ * Requests a new session from the peer, without retries, and returns the session's name.
+ * @throws CallError
+ */
 export type OpenSession = () => Promise<string>
 
 export const sessionInFlightMax = 256
@@ -35,7 +38,7 @@ export const sessionInFlightMax = 256
 export class Session {
   readonly #waitingMax: number
   /**
-   * Callbacks that wake the queued requests. Each callback receives a reserved sequence number. Undefined tells the request to open the
+   * Callbacks that wake the queued requests. A callback receives a reserved sequence number, or undefined if its request must open the
    * session first.
    */
   readonly #waiting = new Set<(request?: SessionRequest) => void>()
@@ -156,7 +159,7 @@ class Numbers {
 
   /**
    * Whether another request can start. Its sequence number must fit in a sliding window that begins at `doneBelow`. The window is limited
-   * because the peer must store every answer in it.
+   * because the peer must store the response to every request in it.
    */
   get hasRoom(): boolean {
     return this.#next - this.doneBelow < sessionInFlightMax

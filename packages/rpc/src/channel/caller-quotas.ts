@@ -22,7 +22,7 @@ const defaultCallerLimits = Object.freeze({
 
 /** The part of a caller's quota that one channel uses. */
 export interface CallerShare {
-  /** Reserves a quota slot for one call, or returns false if no slot is free. Call `ended` to release the slot. */
+  /** Reserves a quota slot for one call, or returns false if no slot is free. Call `endCall` to release the slot. */
   begin(): boolean
   ended(): void
   /** Reports how many bytes the channel currently holds. Exceeding a limit closes a caller's channels, possibly including this one. */
@@ -37,7 +37,7 @@ interface Caller {
   readonly channels: Map<CallerShare, { bytes: number; readonly cut: (reason: string) => void }>
 }
 
-/** The limits of {@link CallerQuotas}, and a listener for refusals. */
+/** The limits of {@link CallerQuotas}, and a listener that is notified when a caller exceeds them. */
 export interface CallerQuotasInit {
   readonly limits?: Partial<CallerLimits>
   /** Called when a call is refused (`Busy`) or the channels of a caller are closed (`SlowReader`). */

@@ -7,7 +7,7 @@ import type { SendQueue, OutgoingFrame } from './send-queue.js'
 import type { CallerShare } from './caller-quotas.js'
 
 /**
- * Answers a call from the other end of a channel, and returns the encoded result. The channel owns the returned bytes.
+ * Handles a call from the other end of a channel, and returns the encoded result. The channel owns the returned bytes.
  *
  * @throws CallError. Any other error reaches the caller as `Failed` with `executed: unknown`
  */
@@ -48,7 +48,7 @@ export interface OutgoingCallsInit {
   readonly onSettled: () => void
 }
 
-/** Sends outgoing calls and matches answers to calls by frame id. */
+/** Sends outgoing calls and matches responses to calls by frame id. */
 export class OutgoingCalls {
   readonly #init: OutgoingCallsInit
   readonly #pending = new InFlightMap<number, Pending>()
@@ -89,7 +89,7 @@ export class OutgoingCalls {
     })
   }
 
-  // Ignore a reply with an unknown id: it is a late answer to an abandoned call.
+  // Ignore a reply with an unknown id: it is a late response to an abandoned call.
   onReply(id: number, payload: Uint8Array): void {
     this.#settle(id)?.resolve(payload)
   }
@@ -144,7 +144,7 @@ export class OutgoingCalls {
     return this.#lastId
   }
 
-  /** Stops waiting for the answer and sends a cancel frame. The other end may still have run the call. */
+  /** Stops waiting for the response and sends a cancel frame. The other end may still have run the call. */
   #giveUp(id: number, call: Pending, message: string): void {
     const neverSent = this.#init.sendQueue.drop(call.frame)
     if (!neverSent) this.#init.sendQueue.pushFrame(frameKind.cancel, id)
@@ -379,7 +379,7 @@ function tooLarge(header: CallHeader, value: Uint8Array, { frameBytesMax }: Chan
 
 /**
  * Tracks the deadlines of all entries of a map with a single timer. The timer is set to the earliest deadline, and the map is searched only
- * when the timer fires. One timer per call would be wasteful, because most calls are answered long before their deadline.
+ * when the timer fires. One timer per call would be wasteful, because most calls complete long before their deadline.
  */
 export class Deadlines<T extends { readonly deadline: number }> {
   readonly #entries: Iterable<[number, T]>

@@ -10,7 +10,7 @@ import { waitAtMost } from './with-timeout.js'
 
 export interface ChannelInit {
   readonly transport: FrameTransport
-  /** Answers calls from the other end. Without a handler they fail with `UnknownMethod`. */
+  /** Handles calls from the other end. Without a handler, these calls fail with `UnknownMethod`. */
   readonly onCall?: CallHandler
   /** Receives the payload of each hello frame. If it throws, the channel ends with the error's message. */
   readonly onHello?: (payload: Uint8Array) => void
@@ -207,10 +207,13 @@ export class Channel {
     if (this.#onQuiet !== undefined && this.#outgoing.size === 0 && this.#incoming.size === 0) this.#onQuiet()
   }
 
-  /** Pauses reading if unsent answers, or the arguments of running calls, use too many bytes. Resumes at half of each limit. */
+  /**
+   * Applies backpressure: pauses reading if unsent responses, or the arguments of running calls, use too many bytes. Resumes when both are
+   * at most half of their limits.
+   */
   #adjustReading(): void {
     this.#share?.holds(this.#sendQueue.bytes + this.#incoming.bytes + this.#decoder.buffered)
-    // Check again whether the channel has ended. `holds` ends it if the caller is over its quota.
+    // Check whether the channel has ended, because the previous call closes it if the caller is over its quota.
     if (this.#end !== undefined) return
     const { queuedBytesMax, servingBytesMax } = this.#limits
     const part = this.#paused ? 0.5 : 1
@@ -306,7 +309,7 @@ export function encodeGoodbye({ code, message }: Goodbye): Uint8Array {
   return Buffer.from(JSON.stringify({ code, message: message.slice(0, 500) }))
 }
 
-/** Reads a goodbye. Never throws. A malformed payload becomes a goodbye with the message "no reason given". */
+/** Parses the payload of a goodbye frame. Never throws. A malformed payload becomes a goodbye with the message "no reason given". */
 export function parseGoodbye(payload: Uint8Array): Goodbye {
   const json = parseBoundedJson(payload, { bytesMax: 4096, depthMax: 2, itemsMax: 16 })
   const fields = (json.verdict === 'accept' ? json.value : null) as Partial<Record<string, unknown>> | null

@@ -18,8 +18,8 @@ export interface SendQueueInit {
 }
 
 /**
- * Creates the queue of outgoing frames. Each write has a fixed overhead, so the frames of one event-loop tick are batched, up to
- * `sendBytes`. Longer frames are split, so that they do not block the connection's other streams.
+ * The queue of outgoing frames. Each write has a fixed overhead, so the frames of one event-loop tick are batched, up to `sendBytes`.
+ * Longer frames are split, so that they do not block the connection's other streams.
  */
 export class SendQueue {
   bytes = 0
@@ -152,7 +152,7 @@ export class SendQueue {
   }
 }
 
-/** Joins small pieces into one buffer. Large pieces stay separate, because copying them would cost more than an additional write. */
+/** Joins small chunks into one buffer. Large chunks stay separate, because copying them would cost more than an additional write. */
 class Batch {
   readonly #pieces: Uint8Array[] = []
   #small: Uint8Array[] = []

@@ -4,7 +4,10 @@ export function withTimeout(signal: AbortSignal | undefined, ms: number): AbortS
   return signal === undefined ? timeout : AbortSignal.any([signal, timeout])
 }
 
-/** Waits for `work`, but at most for `ms`. Rejects if `work` does. @returns whether it has ended in time */
+/**
+ * Waits for `work`, but for at most `ms`. Rejects if `work` rejects.
+ * @returns whether `work` finished in time
+ */
 export function waitAtMost(ms: number, work: Promise<unknown>): Promise<boolean> {
   const late = Promise.withResolvers<boolean>()
   const timer = setTimeout(late.resolve, ms, false)

@@ -10,11 +10,11 @@ const circuit = '/p2p-circuit'
 const loopback = subnets('127.0.0.0/8 ::1/128')
 const local = subnets('10.0.0.0/8 100.64.0.0/10 169.254.0.0/16 172.16.0.0/12 192.168.0.0/16 fc00::/7 fe80::/10')
 
-/** `BlockList` is slow, and a peer asks about the same addresses several times a second. */
+/** Caches the scope of each IP address, because `BlockList` is slow and a peer checks the same addresses several times a second. */
 const scopesByIp = new Map<string, AddressScope>()
 const cachedMax = 1000
 
-/** Judges an address by its form alone. A DNS name counts as public. */
+/** Classifies a multiaddr by its text alone, without a network request. A DNS name counts as public. */
 export function scopeOf(address: string): AddressScope {
   if (address.includes(circuit)) return 'relayed'
   const [, kind, ip = ''] = address.split('/')
@@ -29,7 +29,7 @@ function scopeOfIp(ip: string): AddressScope {
   return local.check(ip, familyOf(ip)) ? 'local' : 'public'
 }
 
-/** Removes duplicates, and puts the addresses first that most machines can reach. */
+/** Removes duplicates, and sorts the addresses by how many machines can reach them: public, relayed, local, then loopback. */
 export function widestFirst(addresses: readonly string[]): string[] {
   const byScope = Object.groupBy(new Set(addresses), scopeOf)
   return scopes.flatMap(scope => byScope[scope] ?? [])

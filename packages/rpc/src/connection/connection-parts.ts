@@ -11,10 +11,10 @@ import { createPassiveRelayTransport, wrapHandlers, wrapHandshakes, wrapMuxers, 
 import { holdWindowUpdates } from './window-updates.js'
 
 /**
- * The libp2p modules that peers and clients connect with: TCP, relays, Noise and Yamux. The wrappers in this folder reduce the overhead per call
- * and limit the memory that a hostile peer can tie up. The wire format remains standard libp2p.
- *
- * @param isOwnRelay - whether this program accepts connections through a relay. Default: through none
+ * Creates the libp2p modules that peers and clients connect with: TCP, circuit relay, Noise and Yamux. The wrappers in this folder reduce
+ * the overhead per call and limit the memory that a hostile peer can tie up. The wire format remains standard libp2p.
+ * @param isOwnRelay - whether this process accepts inbound connections through the given relay. By default, it accepts no relayed
+ *   connection
  */
 export function connectionParts(isOwnRelay: (relay: string) => boolean = () => false) {
   return {
@@ -27,7 +27,10 @@ export function connectionParts(isOwnRelay: (relay: string) => boolean = () => f
 /** Raise the high-water mark. With Node's default, a single large packet would block all writes until the socket drains. */
 const socketOptions = { noDelay: true, highWaterMark: 256 * 1024 }
 
-/** libp2p's transport through relays, without its search for relays. A peer chooses its relays itself, and a client needs none. */
+/**
+ * Creates the factory of libp2p's circuit relay transport, with relay discovery disabled. A peer chooses its relays itself, and a client
+ * needs no relay of its own.
+ */
 function relayedTransport(isOwnRelay: (relay: string) => boolean) {
   return (components: CircuitRelayTransportComponents): Transport =>
     createPassiveRelayTransport(
@@ -49,7 +52,7 @@ function createMuxerFactory(): () => StreamMuxerFactory {
   const { inboundStreamsMax, windowBytesMax, unreadBytesMax } = connectionLimits
   const create = yamux({
     maxInboundStreams: inboundStreamsMax + relayedPerConnectionMax,
-    // These pings only keep the socket from its idle timeout of two minutes. Dead connections are found by other pings.
+    // These pings only prevent the socket's idle timeout of two minutes. Separate pings detect dead connections.
     keepAliveInterval: 90_000,
     streamOptions: { maxStreamWindowSize: windowBytesMax, maxReadBufferLength: unreadBytesMax }
   })

@@ -1,6 +1,6 @@
-// libp2p dials a peer's addresses one after the other, so an address of a foreign local network delays all others until its timeout. It
-// also does not say which address had which error. This file dials like a browser does (RFC 8305): the next address starts as soon as the
-// previous one has failed or has stayed silent for a moment. Direct addresses start before relayed ones.
+// libp2p dials a peer's addresses sequentially, so one unreachable LAN address delays all others until its timeout. libp2p also does not
+// report which address had which error. This file therefore dials like a browser (Happy Eyeballs, RFC 8305). The next dial starts as soon
+// as the previous one has failed, or has had no response for a moment. Direct addresses are dialled before relayed ones.
 
 import { setTimeout as wait } from 'node:timers/promises'
 import { messageOf } from '@instar/core'
@@ -25,16 +25,16 @@ export class DialFailure extends Error {
   }
 }
 
-/** Lists addresses with their errors, without peer ids. */
+/** Formats failed dials as one line that lists each address with its error. Peer ids are left out. */
 export function failureWords(failures: readonly AddressFailure[]): string {
   const placeOf = (address: string) =>
     `${relayAddressOf(address) === undefined ? '' : 'the relay '}${address.replace(/\/p2p\/.*/, '')}`
   return [...new Set(failures.map(({ address, error }) => `${placeOf(address)} (${error})`))].join(', ')
 }
 
-/** The time limit for one address, including the handshake. */
+/** The timeout for dialling one address, including the handshake. */
 export const dialTimeoutMs = 9000
-/** How long the next address waits: for a silent address, and for one whose handshake has begun. */
+/** The delay before the next address is dialled: while the current address has not responded, and after its handshake has begun. */
 const headStartMs = { silent: 300, answering: 5000 }
 
 interface Attempt {
@@ -42,11 +42,11 @@ interface Attempt {
   isAnswering(): boolean
 }
 
-/** Opens the connections of a libp2p node. Concurrent callers share the attempts. */
+/** Opens the connections of a libp2p node. Concurrent callers share one dial per address. */
 export class Connector {
   readonly #node: Libp2p
   readonly #attempts = new Map<string, Attempt>()
-  /** Each running race checks for its connection whenever a connection opens. */
+  /** One callback for each running `#race`. Whenever a connection opens, each callback checks whether its peer is now connected. */
   readonly #races = new Set<() => void>()
 
   constructor(node: Libp2p) {
@@ -62,7 +62,10 @@ export class Connector {
     return open.findLast(({ direct }) => direct) ?? open.at(-1)
   }
 
-  /** Returns the best open connection, or the first one that an address gives. @throws DialFailure */
+  /**
+   * Returns the best open connection to the peer. Without one, dials the addresses and returns the first connection that opens.
+   * @throws DialFailure
+   */
   connect(peer: string, addresses: readonly string[]): Promise<Connection> {
     const ordered = new Set([...addresses.filter(isDirect), ...addresses])
     return this.#race([...ordered], () => this.best(peer))
@@ -80,7 +83,7 @@ export class Connector {
 
   async #race(addresses: readonly string[], existing: () => Connection | undefined): Promise<Connection> {
     const won = Promise.withResolvers<Connection>()
-    // The peer may connect from its side while a silent address is still awaited.
+    // The peer may open an inbound connection while a dial to one of its addresses is still pending.
     const check = (): void => {
       const found = existing()
       if (found !== undefined) won.resolve(found)

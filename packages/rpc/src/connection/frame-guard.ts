@@ -58,10 +58,11 @@ export function boundStreams<T extends StreamMuxer>(muxer: T): T {
 }
 
 /**
- * Creates a function that checks the received bytes in order. It returns a description of the first fault, or undefined. Do not call it
- * again after a fault.
+ * Creates a function that validates the Yamux frames in the received chunks, in order. That function describes the first violation, or
+ * returns undefined. Do not call it again after a violation.
  *
- * If a piece ends with its only body, the function hands it over to the reader of that stream. Yamux has read the headers before then.
+ * If a chunk contains only one frame body and ends with it, the function hands the chunk's buffer over to the reader of that stream. Yamux
+ * has read the headers before the reader can free the buffer.
  */
 export function createFrameInspector(
   now: () => number

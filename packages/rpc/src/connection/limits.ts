@@ -30,7 +30,7 @@ export const connectionLimits = Object.freeze({
 /** How many relayed connections one connection to a relay can carry. Each of them is a stream. */
 export const relayedPerConnectionMax = 128
 
-/** The protocols of those streams: towards the relay, and from the relay to the peer behind it. */
+/** The libp2p protocols of relayed connections: `hop` leads to the relay, and `stop` from the relay to the destination peer. */
 export const relayProtocols = {
   hop: '/libp2p/circuit/relay/0.2.0/hop',
   stop: '/libp2p/circuit/relay/0.2.0/stop'

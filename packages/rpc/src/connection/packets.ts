@@ -5,9 +5,10 @@ import { replacePacketDecoder, socketOf, wrapSend } from './private-fields.js'
 type Pieces = Uint8Array | Iterable<Uint8Array>
 
 /**
- * Splits received bytes into Noise packets: `u16be length | bytes`. A packet that arrives within one piece is returned as a view, not copied.
- * A packet of 16 KiB or more is valid only until the generator resumes. Noise has decrypted it into a new buffer by then.
- * The decoder owns the pieces, and frees the large ones.
+ * Splits received bytes into Noise packets: `u16be length | bytes`. A packet that arrives within one chunk is returned as a view, not
+ * copied. A packet of 16 KiB or more is valid only until the generator resumes. Noise has decrypted it into a new buffer by then.
+ *
+ * The decoder owns the received chunks, and frees the large ones.
  */
 export function createPacketDecoder(): (pieces: Pieces) => Generator<Uint8Array> {
   /** The first byte of a length field whose second byte has not arrived yet. */
@@ -28,7 +29,7 @@ export function createPacketDecoder(): (pieces: Pieces) => Generator<Uint8Array>
         const length = ((high ?? piece[at++] ?? 0) << 8) | (piece[at++] ?? 0)
         high = undefined
         if (length === 0) continue
-        // Noise may decrypt a short packet in place, so that packet must outlive the piece.
+        // Noise may decrypt a short packet in place. So a short packet is copied if its chunk will be freed.
         if (length <= piece.byteLength - at && (length >= lentBytesMin || !willFree)) {
           yield piece.subarray(at, at + length)
           at += length
@@ -57,7 +58,10 @@ export function createPacketDecoder(): (pieces: Pieces) => Generator<Uint8Array>
   }
 }
 
-/** From this length on, a packet is joined in a buffer that all connections reuse. `noiseCrypto` must not decrypt such a packet in place. */
+/**
+ * Packets of at least this length are reassembled in one buffer that all connections reuse. `noiseCrypto` must not decrypt such a packet in
+ * place.
+ */
 export const lentBytesMin = 16 * 1024
 const packetBytesMax = 0xffff
 let spare: ArrayBufferLike | undefined

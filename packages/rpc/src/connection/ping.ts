@@ -3,10 +3,16 @@ import { unlessAborted } from '@instar/core'
 import type { Connection } from '@libp2p/interface'
 import { maybePingByFrame, onReceivedBytes } from './private-fields.js'
 
-/** A ping asks for this protocol, which no program supports. So every libp2p program answers, even a client. */
+/**
+ * A ping opens a stream for this protocol, which no node supports. Every libp2p node, even a client, responds with a rejection, which
+ * serves as the pong.
+ */
 const pingProtocol = '/instar/ping'
 
-/** Waits until the other end has received all that was sent before. Returns false if it does not answer in time. */
+/**
+ * Pings a connection and waits for the response, which proves that the other end has received all earlier bytes. Returns false if it does
+ * not respond in time.
+ */
 export async function roundTrip(connection: Connection, withinMs: number): Promise<boolean> {
   try {
     const stream = await connection.newStream(pingProtocol, { signal: AbortSignal.timeout(withinMs) })
@@ -17,21 +23,24 @@ export async function roundTrip(connection: Connection, withinMs: number): Promi
   }
 }
 
-/** Pings a connection, and closes it if no byte at all arrives in time. On a slow line, the answer itself may wait behind other data. */
+/**
+ * Pings a connection, and closes it if no byte at all arrives in time. Any byte counts, because on a slow link the pong may be queued
+ * behind other data.
+ */
 export async function closeIfSilent(connection: Connection, silenceMs: number): Promise<void> {
   let arrivals = 0
   const stopCounting = onReceivedBytes(connection, () => arrivals++)
   const hasAnswered = await answersPing(connection, silenceMs)
-  // If this process was suspended, the answer may still wait in the socket.
+  // If this process was suspended, the pong may still be unread in the socket. Let the event loop read it first.
   await setImmediate()
   stopCounting()
   if (!hasAnswered && arrivals === 0) connection.abort(new Error(`silent for ${silenceMs} ms`))
 }
 
-/** The pings of both ends and of Yamux cause at most this many bytes between two rounds. */
+/** The most bytes that pings alone cause between two traffic checks. It covers the pings of both ends and Yamux's keep-alive. */
 const pingBytesMax = 150
 
-/** Returns a function that reports whether more than pings has arrived on a connection since its last call. */
+/** Returns a function that reports whether the connection has received traffic other than pings since the function's last call. */
 export function watchTraffic(connection: Connection): () => boolean {
   let bytes = Infinity
   onReceivedBytes(connection, ({ data }) => (bytes += data.byteLength))
@@ -42,7 +51,10 @@ export function watchTraffic(connection: Connection): () => boolean {
   }
 }
 
-/** A ping frame costs much less than a stream. While a frame waits on a slow line, streams show the other end that this end is alive. */
+/**
+ * Pings a connection, and returns whether the other end responded in time. It prefers a Yamux ping frame, which costs much less than a
+ * stream. While an earlier frame has no pong yet, it opens a stream, which shows the other end that this end is alive.
+ */
 function answersPing(connection: Connection, withinMs: number): Promise<boolean> {
   const answer = maybePingByFrame(connection)
   if (answer === undefined) return roundTrip(connection, withinMs)

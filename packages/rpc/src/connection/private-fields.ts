@@ -27,7 +27,10 @@ export function wrapSend(connection: MessageStream, wrap: Wrap<MessageStream['se
   return connection
 }
 
-/** Passes each connection through `before` ahead of its handshake, and the encrypted connection through `after`. */
+/**
+ * Wraps the handshakes of an encrypter. `before` wraps each raw connection before its handshake, and `after` wraps the resulting encrypted
+ * connection.
+ */
 export function wrapHandshakes(
   encrypter: ConnectionEncrypter,
   before: Wrap<MessageStream>,
@@ -52,22 +55,22 @@ export function wrapMuxers(
   return factory
 }
 
-/** Returns components for a libp2p module, which wrap each stream handler that the module registers. */
+/** Returns a copy of libp2p's components whose registrar wraps each stream handler that a module registers. */
 export function wrapHandlers<T extends Pick<Components, 'registrar'>>(components: T, wrap: Wrap<StreamHandler>): T {
   const registrar = Object.create(components.registrar) as Components['registrar']
   registrar.handle = (protocol, handler, options) => components.registrar.handle(protocol, wrap(handler), options)
   return Object.create(components, { registrar: { value: registrar } }) as T
 }
 
-/** Creates libp2p's transport through relays, without its search for relays and its reservations. */
+/** Creates libp2p's circuit relay transport, without relay discovery and without automatic relay reservations. */
 export function createPassiveRelayTransport(components: Components): Transport {
-  // The transport does not know this peer's reservations, and would make its own at the first relayed connection.
+  // Disable `listen`. The transport does not know this peer's relay reservations, and would make its own at the first relayed connection.
   const transportManager = { value: { listen: () => Promise.resolve() } }
   const discoveryFilter = { has: () => true, add: () => undefined, remove: () => undefined }
   const transport = circuitRelayTransport({ discoveryFilter })(
     Object.create(components, { transportManager }) as Components
   )
-  // Only the search needs the service `identify`.
+  // Drop the dependency on the service `identify`, which only relay discovery needs.
   return Object.defineProperty(transport, serviceDependencies, { value: [] })
 }
 
@@ -84,7 +87,7 @@ export function socketOf(connection: MessageStream): Socket | undefined {
   return socket instanceof Socket ? socket : undefined
 }
 
-/** Calls the listener whenever bytes arrive on a connection, even if they complete no message. The result removes the listener. */
+/** Calls the listener whenever bytes arrive on a connection, even if they complete no message. Returns a function that removes the listener. */
 export function onReceivedBytes(
   connection: Connection & { readonly maConn?: MessageStream },
   listener: (event: { readonly data: { readonly byteLength: number } }) => void
@@ -99,8 +102,8 @@ interface Yamux {
 }
 
 /**
- * Sends a ping frame of Yamux, and resolves at the answer. Returns undefined while an earlier frame has no answer. There is no timeout,
- * because Yamux ends the connection at the answer to a cancelled ping.
+ * Sends a Yamux ping frame, and resolves when the pong arrives. Returns undefined while an earlier ping has no pong yet. There is no
+ * timeout, because Yamux closes the connection if it receives the pong for a cancelled ping.
  */
 export function maybePingByFrame({ muxer }: Connection & { readonly muxer?: Yamux }): Promise<unknown> | undefined {
   return muxer?.activePing === undefined ? muxer?.ping?.() : undefined
@@ -159,7 +162,7 @@ interface Gossipsub {
   readonly score?: { readonly deliveryRecords?: { ensureRecord: () => unknown } }
   getScore?(peer: string): number
   emitGossip?: (peers: unknown) => void
-  /** The offers that wait for the next frame to each neighbour. */
+  /** The IHAVE offers of message ids that gossipsub will attach to its next frame, by neighbour. */
   readonly gossip?: Map<string, unknown>
   sendRpc?: (peer: string, frame: GossipFrame) => boolean
   handleReceivedRpc?: (peer: PeerId, frame: GossipFrame) => Promise<void>
@@ -191,16 +194,22 @@ interface GossipInput {
   source: AsyncIterable<{ subarray(): Uint8Array }>
 }
 
-/** A layer between gossipsub and its streams. */
+/** Hooks between gossipsub and its libp2p streams, which can encode, delay or filter its frames. */
 export interface GossipLayer {
-  /** A protocol that gossipsub prefers to its own. Its streams carry each frame through an encoder and a decoder. */
+  /**
+   * The id of a libp2p protocol that gossipsub prefers to its standard protocols. Streams of this protocol pass each frame through the
+   * encoder and the decoder.
+   */
   readonly protocol: string
   createEncoder(): (frame: Uint8Array) => Uint8Array
   /** If the decoder throws, its stream is reset. */
   createDecoder(): (bytes: Uint8Array) => Uint8Array
-  /** Runs once for each outbound stream, whatever its protocol. The result gets the frames for that neighbour, and sees those from it. */
+  /**
+   * Runs once for each outbound stream, whatever its protocol. The returned link sends all frames to that neighbour, and is notified of all
+   * frames from it.
+   */
   createLink(stream: GossipOutput['rawStream'], send: (frame: GossipFrame) => boolean): FrameLink
-  /** Converts each message that arrives by another protocol, before the link and gossipsub see it. */
+  /** Converts each message that arrives over a standard gossipsub protocol, before the link and gossipsub process it. */
   convertReceived(message: GossipFrame['messages'][number]): GossipFrame['messages'][number]
   /** Returns the id of a converted message, as gossipsub's `msgIdToStrFn` would. */
   identify(message: GossipFrame['messages'][number]): string
@@ -211,7 +220,7 @@ interface FrameLink {
   noteReceived(frame: GossipFrame): void
 }
 
-/** Puts a layer below gossipsub. Call it before the start. Throws if a private field is missing. */
+/** Installs a layer between gossipsub and its streams. Call it before gossipsub starts. Throws if a private field of gossipsub is missing. */
 export function addGossipLayer(pubsub: object, layer: GossipLayer): void {
   const gossipsub: Gossipsub = pubsub
   const { protocols, streamsOutbound, streamsInbound, allowedTopics } = gossipsub
@@ -232,13 +241,14 @@ export function addGossipLayer(pubsub: object, layer: GossipLayer): void {
   }
   gossipsub.sendRpc = (peer, frame) => findLink(peer)?.send(frame) ?? false
   gossipsub.handleReceivedRpc = async (peer, received) => {
-    // Gossipsub drops these senders and messages without a penalty. So they must cost no decompression and no hash.
+    // Gossipsub drops unaccepted senders, empty messages and unknown topics without a score penalty. Drop them first, so that they cost no
+    // decompression and no hashing.
     if (gossipsub.acceptFrom?.(peer.toString()) === false) return
     const allowed = received.messages.filter(each => !!each.data?.length && allowedTopics?.has(each.topic) !== false)
     const isPlain = streamsInbound?.get(peer.toString())?.rawStream.protocol === layer.protocol
     const frame = { ...received, messages: isPlain ? allowed : allowed.map(each => layer.convertReceived(each)) }
     findLink(peer.toString())?.noteReceived(frame)
-    // Most messages are copies. Gossipsub would find that out only after several asynchronous steps.
+    // Most received messages are duplicates. Drop them here, because gossipsub would detect them only after several asynchronous steps.
     const messages = frame.messages.filter(each => gossipsub.seenCache?.entries?.has(layer.identify(each)) !== true)
     return handle(peer, { ...frame, messages })
   }
@@ -257,27 +267,30 @@ async function* decodeFrames({ source, rawStream }: GossipInput, decode: Wrap<Ui
   }
 }
 
-/** Makes gossipsub forget a received message, so that it checks the next copy. `id` is the result of its `msgIdToStrFn`. */
+/**
+ * Removes a message from gossipsub's cache of seen messages, so that gossipsub validates the next duplicate again. `id` is the result of
+ * its `msgIdToStrFn`.
+ */
 export function forgetGossip(pubsub: object, id: string): void {
   const { seenCache }: Gossipsub = pubsub
   seenCache?.entries?.delete(id)
 }
 
 /**
- * Stops gossipsub from remembering who has sent each copy of a message, which takes 500 bytes for two minutes. Only the first sender of a
- * message then gains or loses score.
+ * Stops gossipsub from recording which peers have sent each message, which takes 500 bytes for two minutes. A message then changes only the
+ * peer score of its first sender.
  */
 export function skipDeliveryRecords(pubsub: object): void {
   const records = (pubsub as Gossipsub).score?.deliveryRecords
   if (records !== undefined) records.ensureRecord = () => ({ status: 0, peers: new Set() })
 }
 
-/** Returns the score that gossipsub gives a neighbour. */
+/** Returns the gossipsub peer score of a neighbour. */
 export function gossipScoreOf(pubsub: object, peer: string): number {
   return (pubsub as Gossipsub).getScore?.(peer) ?? 0
 }
 
-/** Asks `isDue` at each heartbeat whether gossipsub may offer its recent messages to the neighbours outside the mesh. */
+/** Lets gossipsub offer its recent messages (IHAVE) to neighbours outside the mesh only at heartbeats at which `isDue` returns true. */
 export function gateGossipOffers(pubsub: object, isDue: () => boolean): void {
   const gossipsub: Gossipsub = pubsub
   const offer = gossipsub.emitGossip?.bind(pubsub)
@@ -287,8 +300,9 @@ export function gateGossipOffers(pubsub: object, isDue: () => boolean): void {
 }
 
 /**
- * Sends gossipsub's messages and offers only to the neighbours that `mayGet` accepts. The others still get subscriptions, requests and changes of
- * the mesh, so gossip flows as soon as they are accepted. It throws if a private field is missing.
+ * Makes gossipsub send messages and IHAVE offers only to the neighbours that the predicate accepts. Other neighbours still get
+ * subscriptions, IWANT requests and mesh changes, so gossip flows as soon as they are accepted. Throws if a private field of gossipsub is
+ * missing.
  */
 export function gateGossip(pubsub: object, mayGet: (peer: string) => boolean): void {
   const gossipsub: Gossipsub = pubsub

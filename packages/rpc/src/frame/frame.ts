@@ -1,7 +1,8 @@
 import { freeBuffer, takeOverBuffer } from './free-buffers.js'
 
 /**
- * A frame is `u32be length of the rest | u8 kind | u32be id | payload`. An answer has the `id` of its request. Each end numbers its own requests.
+ * The kinds of RPC frame. A frame is `u32be length of the rest | u8 kind | u32be id | payload`. A response has the `id` of its request.
+ * Each end numbers its own requests.
  */
 export const frameKind = {
   /**
@@ -14,7 +15,7 @@ export const frameKind = {
   reply: 3,
   /** A call error, see `call/failure.ts`. */
   failure: 4,
-  /** Cancels a call, because the caller has stopped waiting for the answer. */
+  /** Cancels a call, because the caller has stopped waiting for the response. */
   cancel: 5,
   ping: 6,
   pong: 7,
@@ -69,7 +70,7 @@ export function readUint32(source: Uint8Array, at: number): number {
   )
 }
 
-/** Splits a stream of bytes into frames. A frame that arrives in one piece is passed on as a view, without copying. */
+/** Splits a stream of bytes into frames. A frame that arrives within one chunk is passed on as a view, without copying. */
 export class FrameDecoder {
   readonly #payloadBytesMax: number
   readonly #onFrame: (frame: Frame) => void
@@ -95,7 +96,7 @@ export class FrameDecoder {
    * Takes received bytes and calls `onFrame` for each complete frame. On malformed input, returns a fault and ignores further bytes.
    *
    * A forged length field cannot force a large allocation: the buffer grows to at most 128 KiB or twice the bytes received for the frame,
-   * whichever is larger. A piece that was handed over (`handOverBuffer`) may be empty afterwards.
+   * whichever is larger. A buffer that was handed over (`handOverBuffer`) may be empty afterwards.
    */
   push(chunk: Chunk): ProtocolFault | undefined {
     if (this.#fault !== undefined) return this.#fault
@@ -154,7 +155,7 @@ export class FrameDecoder {
     this.#filled = needed
   }
 
-  /** Adds bytes to the buffered frame and emits it when it is complete. Returns the number of bytes taken from the piece. */
+  /** Adds bytes to the buffered frame and emits it when it is complete. Returns the number of bytes consumed from `piece`. */
   #complete(piece: Uint8Array): number {
     let taken = 0
     if (this.#filled < frameHeadBytes) {
@@ -183,7 +184,7 @@ export class FrameDecoder {
         if (!this.#hasFailed()) this.#keep(piece, at, piece.byteLength, total)
         break
       }
-      // The frame's payload is a view of the piece.
+      // The frame's payload is a view into `piece`, so that buffer must not be freed.
       mayFree = false
       this.#emit(piece, at, total)
       at += total

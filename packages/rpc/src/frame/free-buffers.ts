@@ -1,9 +1,9 @@
-// Node allocates a buffer for each read, encryption and decryption. V8 starts a major garbage collection after about 8 MB of such buffers,
-// and a client must not change that with V8's flags. So the last reader of a large buffer frees it at once.
+// Node allocates a buffer for each read, encryption and decryption. V8 starts a major garbage collection after about 8 MB of such buffers.
+// The client library must not change that through V8's flags, so the last reader of a large buffer frees it immediately.
 //
-// To free a buffer is to detach it. All its views become empty, so a mistake cannot expose the bytes of another call.
+// Freeing a buffer detaches its `ArrayBuffer`. All its views become empty, so a use after free cannot expose the bytes of another call.
 
-/** A smaller buffer is cheaper to leave to the garbage collector. */
+/** Buffers below this size are not freed explicitly, because leaving them to the garbage collector is cheaper. */
 const freedBytesMin = 16 * 1024
 
 const handedOver = new WeakSet<ArrayBufferLike>()
@@ -18,7 +18,7 @@ export function freeBuffer({ buffer }: Uint8Array): void {
   if (buffer instanceof ArrayBuffer) buffer.transfer(0)
 }
 
-/** Declares that only one view of these received bytes will reach a reader. That reader can then take the buffer over. */
+/** Declares that only one reader will get a view of these received bytes. That reader can then call {@link takeOverBuffer} and free the buffer. */
 export function handOverBuffer(received: Uint8Array): void {
   if (isFreeable(received)) handedOver.add(received.buffer)
 }

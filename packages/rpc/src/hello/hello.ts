@@ -13,11 +13,11 @@ import * as z from 'zod'
 import type { CallHandler } from '../channel/calls.js'
 import { Channel, type ChannelEnd, type ChannelInit } from '../channel/channel.js'
 
-/** Enough for the largest certificate with full lists of versions, addresses, strangers and revoked peers. */
+/** The size limit of a hello. It fits the largest certificate with full lists of versions, addresses, strangers and revoked peers. */
 const helloBytesMax = 28 * 1024
 export const helloVersionsMax = 64
 export const helloAddressesMax = 32
-/** The most revoked peers that one hello names. */
+/** The maximum number of revoked peers that one hello lists. */
 export const helloRevokedMax = 64
 
 const version = z.int().min(1).max(1_000_000)
@@ -77,10 +77,10 @@ export function parseHello(payload: Uint8Array): Verdict<Hello> {
 }
 
 export interface GreetInit extends Omit<ChannelInit, 'onHello' | 'onCall'> {
-  /** Answers a call. The last argument is the caller's latest hello. */
+  /** Handles an incoming call. The last argument is the caller's latest hello. */
   readonly onCall?: (...call: [...Parameters<CallHandler>, hello: Hello]) => ReturnType<CallHandler>
   readonly hello: Hello
-  /** If given, this end waits for the other end's hello, and then sends the result instead of `hello`. Only one end may wait. */
+  /** If given, this end first waits for the other end's hello, and then sends this function's result instead of `hello`. Only one end may set it. */
   readonly answer?: (theirs: Hello) => Hello
   /** Called whenever the other end sends an updated hello. */
   readonly onUpdate?: (hello: Hello) => void

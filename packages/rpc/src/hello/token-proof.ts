@@ -15,7 +15,7 @@ export function createTokenSecret(): string {
   return `${tokenPrefix}${randomBytes(32).toString('base64url')}`
 }
 
-/** Returns the public key by which the admission document lists the token with this secret. @throws InstarError BadInput */
+/** Derives a token's public key from its secret. The admission document identifies the token by this key. @throws InstarError BadInput */
 export function tokenKeyOf(secret: string): string {
   const { x = '' } = privateKeyOf(secret).export({ format: 'jwk' })
   return Buffer.from(x, 'base64url').toString('hex')

@@ -10,25 +10,34 @@ import { getHeapStatistics, setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
 import { isMainThread } from 'node:worker_threads'
 
-/** What matters most for a transport. With `memory`, minor collections are more frequent, and major ones are not postponed. */
+/**
+ * Whether a transport favours speed or low memory use. With `memory`, minor garbage collections are more frequent, and major ones are not
+ * postponed.
+ */
 export type Priority = 'speed' | 'memory'
 
 const mebibyte = 1024 * 1024
 const checkEveryBytes = mebibyte / 4
-/** A minor collection starts when all buffers together have grown by this much. A buffer that survives two waits for a major one. */
+/**
+ * A minor garbage collection starts when all buffers together have grown by this much. A buffer that survives two minor collections is
+ * freed only by a major one.
+ */
 const minorAfterBytes = { speed: 32 * mebibyte, memory: 4 * mebibyte }
-/** Major collections are postponed while buffers grow by this much, which is V8's own smallest step. */
+/** Major garbage collections are postponed once buffers have grown by this much. V8 itself allows at least this much growth between two of them. */
 const busyAfterBytes = 8 * mebibyte
 /** The most garbage that may wait for a major collection. V8 itself decides for a heap that is larger than this. */
 const majorAfterBytesMax = 96 * mebibyte
-/** A host has a small heap. With the factor 3, which is V8's own maximum, its major collections would begin before the minor ones. */
+/**
+ * The maximum heap growth before a major garbage collection, in multiples of the heap size. A host has a small heap, so with V8's own
+ * maximum of 3, major collections would begin before minor ones.
+ */
 const growthInHeapsMax = 10
-/** The usual limit applies again after this time without such growth. */
+/** The usual heap growth limit applies again once buffers have not grown by `busyAfterBytes` for this long. */
 const quietMs = 1000
 
 let isEnabled = false
 let uncheckedBytes = 0
-/** The lowest size of all buffers since the last collection from here. V8's own collections lower it too. */
+/** The lowest total size of all buffers since this module last ran a garbage collection. V8's own collections lower it too. */
 let lowestBytes = Infinity
 let collect: NodeJS.GCFunction | undefined
 const wanted = { buffers: 0, usual: 0 }
@@ -40,7 +49,7 @@ export function enableBufferCollection(): void {
   isEnabled = true
 }
 
-/** Counts bytes that a transport has sent or received, and frees dead buffers if many were allocated. Never throws. */
+/** Counts bytes that a transport has sent or received, and runs a minor garbage collection if many buffers were allocated. Never throws. */
 export function maybeCollectBuffers(bytes: number, priority: Priority = 'speed'): void {
   uncheckedBytes += bytes
   if (uncheckedBytes < checkEveryBytes || !isEnabled) return
@@ -54,12 +63,12 @@ export function maybeCollectBuffers(bytes: number, priority: Priority = 'speed')
     collect ??= findCollector()
     collect({ type: 'minor' })
   } catch {
-    // A confined process or another runtime refuses these functions. Its calls are only slower.
+    // A sandboxed process or another JavaScript runtime may forbid these V8 functions. Without them, calls still work but are slower.
     isEnabled = false
   }
 }
 
-/** Returns V8's function `gc`. Only a context that is created while the flag is set has it. */
+/** Returns V8's function `gc`. It exists only in a context that is created while the flag `--expose-gc` is set. */
 function findCollector(): NodeJS.GCFunction {
   if (globalThis.gc !== undefined) return globalThis.gc
   setFlagsFromString('--expose-gc')
@@ -71,7 +80,7 @@ function findCollector(): NodeJS.GCFunction {
 }
 
 function postponeMajorCollections(heapBytes: number): void {
-  // Whole multiples of the heap keep changes of the flag rare.
+  // Round down to whole multiples of the heap size, so that V8's flag rarely changes.
   setHeapGrowth({ buffers: 100 * Math.min(growthInHeapsMax, Math.floor(majorAfterBytesMax / heapBytes)) })
   quiet ??= setTimeout(setHeapGrowth, quietMs, { buffers: 0 }).unref()
   quiet.refresh()
@@ -79,7 +88,7 @@ function postponeMajorCollections(heapBytes: number): void {
 
 /** Sets by how many percent the heap may grow after the next major collection. `buffers` overrides `usual`. If both are 0, V8 decides. */
 export function setHeapGrowth(change: Partial<typeof wanted>): void {
-  // The flag applies to all threads, and a worker can end before its timer has reset the flag.
+  // Only the main thread sets the flag. It applies to all threads, and a worker could exit before its timer has reset the flag.
   if (!isMainThread || process.execArgv.some(each => /^--heap.growing.percent/.test(each))) return
   const { buffers, usual } = Object.assign(wanted, change)
   const percent = buffers === 0 ? usual : buffers

@@ -13,8 +13,8 @@ export interface FrameTransport {
   /** Registers the event handlers, which also receive any data that has already arrived. Call it once, before all other methods. */
   listen(events: TransportEvents): void
   /**
-   * Sends the pieces in order. Do not change them afterwards. A result of false means that the pieces were accepted, but the caller should
-   * wait for `drain` before sending more. Never throws: a broken transport reports `end`.
+   * Sends the buffers in order. Do not change them afterwards. A result of false means that the buffers were accepted, but the caller
+   * should wait for `drain` before sending more. Never throws: a broken transport reports `end`.
    */
   send(pieces: readonly Uint8Array[]): boolean
   /** Stops `data` events until `resume`. Flow control then stops the other end as well. */

@@ -1,48 +1,51 @@
 import { Duplex } from 'node:stream'
 import type { CallErrorCode } from '@instar/core'
 
-/** The frames of a tunnel. Their `id` is the number of a connection. */
+/** The kinds of frame in a tunnel. A frame's `id` identifies the tunnelled connection. */
 export const tunnelFrame = {
-  /** Asks for a connection. The payload is its label. */
+  /** Requests a new connection. The payload is the connection's label. */
   open: 1,
   accept: 2,
   data: 3,
-  /** Ends a connection in both directions. Without an `end` before it, it is a reset. In place of `accept`, its payload is the refusal. */
+  /**
+   * Closes a connection in both directions. Without an earlier `end`, it is a reset. If it is sent instead of `accept`, its payload is the
+   * error that rejects the connection.
+   */
   close: 4,
   /** The sender has no more data. */
   end: 5,
   /** Keeps an idle stream open. */
   ping: 6,
-  /** Lets the other end send this many more bytes. */
+  /** Grants flow-control credit: the payload is the number of further bytes that the other end may send. */
   credit: 7,
-  /** Says how a call on the connection has ended: `ok` or an error code, a space, and the method. */
+  /** Reports the outcome of a call on the connection. The payload is `ok` or an error code, then a space and the method's name. */
   outcome: 8
 } as const
 
 /** One of {@link tunnelFrame}. */
 export type TunnelFrame = (typeof tunnelFrame)[keyof typeof tunnelFrame]
 
-/** How a call has ended, for the error rate of its caller. */
+/** The outcome of a call: `ok` or an error code. It counts towards the caller's error rate. */
 export type CallOutcome = 'ok' | CallErrorCode
 
-/** What a connection needs of its tunnel. */
+/** The tunnel's operations that one {@link TunnelSocket} uses. */
 export interface SocketLink {
   send(kind: TunnelFrame, payload?: Uint8Array): void
-  /** Whether the tunnel takes more data now. If not, it calls `flush` of this connection later. */
+  /** Whether the tunnel accepts more data now. If not, the tunnel calls this socket's `flush` once it does. */
   hasRoom(): boolean
   forget(): void
 }
 
-/** How many bytes of one connection can be on their way, or unread at the receiver. */
+/** The flow-control window of one connection: the most bytes that can be in flight or unread at the receiver. */
 const windowBytes = 256 * 1024
 /** The largest payload of a frame. */
 export const partBytesMax = 64 * 1024
-/** Each frame costs this much credit besides its bytes, so that tiny frames cannot fill the receiver's memory. */
+/** Each frame costs this much flow-control credit on top of its payload, so that tiny frames cannot fill the receiver's memory. */
 const frameCostBytes = 256
 
 /** One connection in a tunnel. It behaves like a TCP socket with `allowHalfOpen`, so Node's servers accept it. */
 export class TunnelSocket extends Duplex {
-  /** The program sees a member as a caller on this machine. */
+  /** To the program, a connection from another member appears to come from localhost. */
   readonly remoteAddress = '127.0.0.1'
   bytesRead = 0
   bytesWritten = 0
@@ -52,7 +55,7 @@ export class TunnelSocket extends Duplex {
   onOutcome: ((outcome: CallOutcome, method: string) => void) | undefined
   readonly #link: SocketLink
   #credit = windowBytes
-  /** The credit that this end has not given back yet. */
+  /** The flow-control credit for received bytes that this end has not yet returned to the sender. */
   #owed = 0
   #unsent: { bytes: Buffer; readonly done: (error?: Error) => void } | undefined
   readonly #outcomes: string[] = []
@@ -64,23 +67,23 @@ export class TunnelSocket extends Duplex {
   constructor(link: SocketLink) {
     super({ allowHalfOpen: true })
     this.#link = link
-    // The users of a connection learn of its failure from the event `close`.
+    // Ignore the event `error`, because users of the socket detect a failure through the event `close`.
     this.on('error', () => undefined)
   }
 
-  /** Lets the caller's peer know how a call has ended. The report travels with the next bytes. */
+  /** Reports the outcome of a call to the caller's peer. The report is sent together with the next data. */
   report(outcome: CallOutcome, method: string): void {
     this.#outcomes.push(`${outcome} ${method.slice(0, 200)}`)
   }
 
-  /** As for a TCP socket, but only as exact as the calls of {@link tick}. */
+  /** Sets the idle timeout, as for a TCP socket. The timeout is checked only when {@link tick} runs. */
   setTimeout(ms: number, onTimeout?: () => void): this {
     this.#timeoutMs = ms
     this.#activeAtMs = performance.now()
     return onTimeout === undefined ? this : this.once('timeout', onTimeout)
   }
 
-  /** Has no effect, because the peers watch their own connection. */
+  /** Has no effect, because the peers already monitor the libp2p connection that carries the tunnel. */
   setKeepAlive(): this {
     return this
   }
@@ -91,7 +94,7 @@ export class TunnelSocket extends Duplex {
     else this.end().once('finish', () => this.destroy())
   }
 
-  /** Takes a frame of this connection. Returns false if the frame breaks the protocol. */
+  /** Handles a received frame of this connection. Returns false if the frame breaks the protocol. */
   receive(kind: TunnelFrame, payload: Uint8Array): boolean {
     if (kind === tunnelFrame.data) return this.#takeData(payload)
     if (kind === tunnelFrame.credit) {
@@ -115,7 +118,7 @@ export class TunnelSocket extends Duplex {
     return true
   }
 
-  /** Sends as much of the current write as the credit and the tunnel allow. */
+  /** Sends as much of the current write as the flow-control credit and the tunnel's send queue allow. */
   flush(): void {
     const unsent = this.#unsent
     if (unsent === undefined) return
@@ -132,7 +135,7 @@ export class TunnelSocket extends Duplex {
     unsent.done(this.#isGone ? new Error('the other end has closed the connection') : undefined)
   }
 
-  /** Call it every few seconds. */
+  /** Sends pending call outcomes and checks the idle timeout. Call it every few seconds. */
   tick(nowMs: number): void {
     this.#sendOutcomes()
     if (this.#timeoutMs === 0 || nowMs - this.#activeAtMs < this.#timeoutMs) return
@@ -174,7 +177,7 @@ export class TunnelSocket extends Duplex {
     this.#owed += payload.byteLength + frameCostBytes
     this.bytesRead += payload.byteLength
     this.#activeAtMs = performance.now()
-    // A view would keep the whole received packet in memory.
+    // Copy the payload, because a view would keep the whole received packet in memory.
     this.push(Buffer.from(payload))
     return true
   }

@@ -1,8 +1,9 @@
-// A tunnel carries the connections of one program to one other member, over one libp2p stream. A stream for each connection would cost a
-// negotiation, and a peer accepts only a few streams. Each connection has its own flow control, so a slow reader delays no other.
+// A tunnel multiplexes the connections of one program to one other member over one libp2p stream. A stream for each connection would cost a
+// protocol negotiation, and a peer accepts only a few streams. Each connection has its own flow control, so a slow reader does not delay
+// the other connections.
 //
-// Only the peer that has opened the tunnel opens connections in it. It sends no bytes before the other end has accepted the connection. So
-// a refused caller knows that nothing has run.
+// Only the peer that has opened the tunnel opens connections in it. That peer sends no data before the other end has accepted the
+// connection. So a caller whose connection is refused knows that its request has not run.
 
 import { CallError, isCallErrorCode, messageOf } from '@instar/core'
 import { decodeFailure, encodeFailure } from '../call/failure.js'
@@ -11,26 +12,29 @@ import { FrameDecoder, type Frame } from '../frame/frame.js'
 import type { FrameTransport } from '../transport/frame-transport.js'
 import { partBytesMax, tunnelFrame, TunnelSocket } from './tunnel-socket.js'
 
-/** Takes over an accepted connection. */
+/** A function that receives the socket of an accepted tunnel connection. */
 export type Acceptor = (socket: TunnelSocket) => void
 
 export interface TunnelInit {
   readonly transport: FrameTransport
-  /** Decides about a connection with this label, and rejects with a CallError to refuse it. Absent at the end that opens connections. */
+  /**
+   * Decides whether to accept a connection with this label. It rejects with a CallError to refuse the connection. Absent at the end that
+   * opens connections.
+   */
   readonly onOpen?: (label: Uint8Array) => Promise<Acceptor>
 }
 
 /** The maximum number of connections in one tunnel. */
 const connectionsMax = 1024
-/** Connections wait while the tunnel has this many unsent bytes. */
+/** Backpressure: connections stop writing while the tunnel has this many unsent bytes. */
 const fullBytes = 256 * 1024
-/** Only the answers to an end that does not read can exceed this. */
+/** The tunnel is aborted above this many unsent bytes. That happens only if the other end keeps sending requests without reading the responses. */
 const unsentBytesMax = 8 * 1024 * 1024
 const tickMs = 5000
-/** libp2p ends a stream that is silent for two minutes. So a tunnel pings, or closes if it has no connection. */
+/** After this idle time, a tunnel sends a ping, or closes if it has no connection. libp2p would close a stream that is idle for two minutes. */
 const idleMs = 45_000
 
-/** The connections between two peers in one direction. */
+/** Multiplexes the connections that one peer opens to another peer over a single stream. */
 export class Tunnel {
   readonly #ended = Promise.withResolvers<undefined>()
   /** Resolves when the tunnel has ended for any reason. */
@@ -40,9 +44,9 @@ export class Tunnel {
   readonly #init: TunnelInit
   readonly #queue: SendQueue
   readonly #sockets = new Map<number, TunnelSocket>()
-  /** The connections that are neither accepted nor refused yet, at the end that opens them. */
+  /** The connections that this end has requested, and that the other end has not yet accepted or refused. */
   readonly #asked = new Map<number, (answer: TunnelSocket | CallError) => void>()
-  /** The same at the other end. */
+  /** The connections that the other end has requested, and that this end has not yet accepted or refused. */
   readonly #deciding = new Set<number>()
   readonly #waiting = new Set<TunnelSocket>()
   readonly #timer: NodeJS.Timeout
@@ -82,9 +86,9 @@ export class Tunnel {
   }
 
   /**
-   * Asks the other end for a connection. `onAnswer` runs once, before any bytes of the connection arrive.
-   *
-   * @returns a function that withdraws the request, after which `onAnswer` does not run
+   * Requests a connection from the other end. The callback runs once with the socket or an error, before any data of the connection
+   * arrives.
+   * @returns a function that cancels the request, after which the callback does not run
    */
   open(label: Uint8Array, onAnswer: (answer: TunnelSocket | CallError) => void): () => void {
     // An id has 32 bits. A tunnel that has used them all ends, and the next connection opens a new one.
@@ -99,11 +103,11 @@ export class Tunnel {
     }
   }
 
-  /** Gives the queued bytes a moment to leave, and ends the tunnel. */
+  /** Closes the tunnel after its queued bytes are sent, or after one second at most. */
   async close(): Promise<void> {
     const late = setTimeout(() => this.abort('this peer stops'), 1000)
     await this.#queue.idle()
-    // A failure only means that the other end has gone first.
+    // Ignore a failure, which only means that the other end has closed first.
     await Promise.race([this.closed, this.#init.transport.close().catch(() => undefined)])
     clearTimeout(late)
     this.abort('this peer stops')
@@ -124,7 +128,7 @@ export class Tunnel {
     this.#ended.resolve(undefined)
   }
 
-  /** Returns false if the frame breaks the protocol. */
+  /** Handles a received frame. Returns false if the frame violates the protocol. */
   #take({ kind, id, payload }: Frame): boolean {
     if (kind === tunnelFrame.open) return this.#decide(id, payload)
     const socket = this.#sockets.get(id)

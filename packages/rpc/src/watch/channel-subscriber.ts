@@ -24,10 +24,16 @@ interface Query extends Omit<Opening, 'number'> {
   readonly onEvent: (event: EncodedEvent) => void
 }
 
-/** A `$watch` counts as a running call until the first result. This limit leaves most of the caller's quota to its commands. */
+/**
+ * The maximum number of `$watch` calls in flight. Each counts as a running call until its first result, so this limit leaves most of the
+ * caller's quota for commands.
+ */
 const openingMax = 64
 const busyPauseMs = 50
-/** The peer routes neither `$pull` nor `$unwatch`. They have the longest deadline, because the channel's pings detect a dead peer. */
+/**
+ * The call header of `$pull` and `$unwatch`. It names no class, because the peer does not route these calls. It has the longest deadline,
+ * because the channel's pings detect a dead peer.
+ */
 const unroutedHeader = { className: '', version: 1, seq: 0, doneBelow: 0, remainingMs: 0xffffffff }
 
 /** The caller's end of all subscriptions of one channel. One outstanding `$pull` fetches the updates of all of them. */
@@ -44,7 +50,7 @@ export class ChannelSubscriber {
     this.#channel = channel
   }
 
-  /** Resolves after the first event. `ended` resolves with the error that ends the subscription later. @throws CallError */
+  /** Opens a subscription, and resolves after its first event. `ended` resolves with the error that later ends the subscription. @throws CallError */
   subscribe(query: Query): Promise<{ readonly ended: Promise<CallError> }> {
     const deadlineMs = performance.now() + query.header.remainingMs
     return this.#limit(() => this.#open(query, Math.ceil(deadlineMs - performance.now())))
@@ -65,7 +71,7 @@ export class ChannelSubscriber {
       this.#close(number)
       ended.resolve(outcome)
     }
-    // The reply to a running pull can overtake the first result.
+    // An update from a pending `$pull` can arrive before the reply to `$watch`. Buffer it until that first result is delivered.
     let early: Update['outcome'] | undefined
     this.#receivers.set(number, outcome => (early = supersede(early, outcome)))
     signal.addEventListener('abort', onAbort)
@@ -93,7 +99,7 @@ export class ChannelSubscriber {
     } catch (thrown) {
       if (signal.aborted) return
       this.#pulling = undefined
-      // A reply may be lost, so no subscription can continue.
+      // The failed `$pull` may have lost updates, so all subscriptions end with its error.
       for (const receive of this.#receivers.values()) receive(toCallError(thrown))
     }
   }
@@ -114,7 +120,7 @@ export class ChannelSubscriber {
       )
   }
 
-  /** Retries while other calls use up the caller's quota. */
+  /** Sends a request, and retries it while the peer responds `Busy` because other calls use up the caller's quota. */
   async #request(method: string, body: Uint8Array, options?: RequestOptions): Promise<Uint8Array> {
     for (;;)
       try {
@@ -126,7 +132,7 @@ export class ChannelSubscriber {
   }
 }
 
-/** Returns the outcome that replaces an unread one. Neither a reset nor an error gets lost. */
+/** Merges an unread update with the next one. The newer update wins, except that an unread error stays and an unread reset flag carries over. */
 export function supersede<Outcome extends Update['outcome']>(
   unread: Outcome | undefined,
   next: Outcome

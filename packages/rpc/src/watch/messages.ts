@@ -11,7 +11,7 @@ export const pullMethod = '$pull'
 /** Ends subscriptions. The body lists their numbers, and the reply is empty. */
 export const unwatchMethod = '$unwatch'
 
-/** The layout is `u32 number | u8 n, method | u8 n, last event id | arguments`. */
+/** The body of a `$watch` call, which opens a subscription. The layout is `u32 number | u8 n, method | u8 n, last event id | arguments`. */
 export interface Opening {
   readonly number: number
   readonly method: string
@@ -32,7 +32,7 @@ export interface Update {
   readonly outcome: EncodedEvent | CallError
 }
 
-/** The most updates in one reply, and the most numbers in one `$unwatch`. */
+/** The maximum number of updates in one reply, and of subscription numbers in one `$unwatch`. */
 export const subscriptionsPerMessageMax = 1024
 
 const kinds = { result: 0, reset: 1, failure: 2 }

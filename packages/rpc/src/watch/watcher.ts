@@ -20,10 +20,10 @@ export interface WatchedCall {
   readonly signal: AbortSignal
 }
 
-/** The pause after a subscription has ended. It grows while subscriptions last less than the longest pause. */
+/** The backoff before subscribing again after a subscription has ended. The delay grows as long as subscriptions end within `retryMaxMs`. */
 const pauses = { retryMinMs: 50, retryMaxMs: 2_000 }
 
-/** Whether a peer's release has subscriptions. An unknown release counts as new enough. */
+/** Whether a peer's release of Instar supports subscriptions. An unknown release counts as new enough. */
 export function offersSubscriptions(hello: Pick<Hello, 'instar'> | undefined): boolean {
   return hello === undefined || !isLaterRelease('0.5.0', hello.instar)
 }
@@ -39,8 +39,7 @@ export class Watcher {
   }
 
   /**
-   * Yields the first result, and then each reset and each result that differs. A slow loop gets only the newest one.
-   *
+   * Yields the query's first result, and then each reset and each changed result. A slow consumer gets only the newest result.
    * @throws CallError. After the first result, it throws only errors that a retry cannot fix
    */
   async *watch(query: WatchedCall): AsyncGenerator<EncodedEvent, undefined> {
@@ -73,7 +72,7 @@ export class Watcher {
     }
   }
 
-  /** Ends all iterations without an error, also later ones. */
+  /** Ends all running iterations of `watch` without an error. Iterations that start later end immediately. */
   close(): void {
     this.#closing.abort()
   }
@@ -82,7 +81,7 @@ export class Watcher {
     const { signal } = query
     let { lastEventId } = query
     let lastPeer: string | undefined
-    // Each peer has its own state, so the subscription stays at its peer if it can.
+    // Try the previous peer first. Each peer has its own state, so another peer would return different results.
     const peers = () => query.peers().toSorted((a, b) => Number(b === lastPeer) - Number(a === lastPeer))
     const subscribeAt = (peer: string, leftMs: number) =>
       this.#subscribe(peer, { ...query, lastEventId, remainingMs: Math.min(leftMs, query.remainingMs) }, event => {
@@ -101,7 +100,7 @@ export class Watcher {
       })
       const openedMs = performance.now()
       const error = toRetryable(await ended)
-      // Another peer or version may still serve the query. If none does, the next round throws the refusal.
+      // Another peer or version may still serve the query, so retry. If none does, the next attempt throws that error.
       if (!errorsOfOnePeer.has(error.code) || query.signal.aborted) throw error
       failures = performance.now() - openedMs < pauses.retryMaxMs ? failures + 1 : 1
       await sleep(backoffMs(pauses, failures) * (0.5 + 0.5 * Math.random()), signal)
@@ -116,7 +115,7 @@ export class Watcher {
     const { channel, hello } = await this.#init.reach(peer, { signal: query.signal, withinMs: remainingMs })
     if (!offersSubscriptions(hello)) {
       const message = `${shortPeer(peer)} runs Instar ${hello?.instar}, which cannot watch queries: update that peer to 0.5.0 or later`
-      // Now that this peer's release is known, `peers` may offer others instead.
+      // This peer's release is now known, so `peers` may no longer list it. In that case, `Unreachable` makes the retry use another peer.
       throw new CallError(peers().includes(peer) ? 'UnknownMethod' : 'Unreachable', { message })
     }
     const subscriber = this.#subscribers.get(channel) ?? new ChannelSubscriber(channel)
@@ -127,7 +126,10 @@ export class Watcher {
   }
 }
 
-/** After its first result, a subscription also outlasts a timeout, and an error of code that a rollback may replace. */
+/**
+ * Converts temporary errors to `Unreachable`, so that a subscription that has had its first result retries them. These are timeouts, and
+ * errors of the service's code that a rollback may fix.
+ */
 function toRetryable(error: CallError): CallError {
   const { code, detail } = error
   const isTemporary = code === 'DeadlineExceeded' || (dependsOnCode(code) && detail.retryAfterMs !== undefined)

@@ -1,16 +1,16 @@
-// Describes a container to crun, in the format of the OCI runtime specification. Crun runs inside the ordinary sandbox, which is already
-// in the right namespaces for users and the network.
+// Describes a container to crun, in the format of the OCI runtime specification. Crun runs inside the ordinary sandbox, which is already in
+// the right user namespace and network namespace.
 
 import { hostname as machineName } from 'node:os'
 import { defaultCapabilities, type Container } from '@instar/core'
 import { rootPath, type ImageRoot } from './image-root.js'
 
-/** A container as this peer runs it. Its operator has granted the capabilities and the devices. */
+/** The settings with which this peer runs a container. The operator has granted the listed capabilities and devices. */
 export interface ContainerSettings extends Pick<
   Container,
   'hostname' | 'groups' | 'tmpfs' | 'capabilities' | 'droppedCapabilities' | 'devices' | 'readOnly' | 'limits'
 > {
-  /** The text of further files, by their paths. They stay in memory. */
+  /** Extra files to mount into the container, as a map from path to content. They are stored only in memory. */
   readonly files: Readonly<Record<string, string>>
 }
 
@@ -21,7 +21,7 @@ interface ContainerCommand {
   readonly env: Readonly<Record<string, string | undefined>>
 }
 
-/** The folder in the ordinary sandbox for the description, the files and the state of crun. */
+/** The folder in the outer sandbox that holds the container's OCI configuration, its extra files and the state of crun. */
 export const runtimeFolder = '/instar/runtime'
 
 const closed = ['nosuid', 'noexec', 'nodev']
@@ -34,8 +34,8 @@ const systemMounts = [
 ]
 
 /**
- * Debian 12's pasta answers no keep-alive probe, so Linux would end a quiet connection. This rule makes `setsockopt` with TCP_KEEPIDLE
- * succeed and do nothing. The first probe then comes after two hours.
+ * Debian 12's pasta does not respond to TCP keep-alive probes, so Linux would close an idle connection. This seccomp rule makes
+ * `setsockopt` with TCP_KEEPIDLE succeed and do nothing. The first probe then comes only after two hours.
  */
 const lateKeepAlive = {
   names: ['setsockopt'],
@@ -44,7 +44,7 @@ const lateKeepAlive = {
   args: [6, 4].map((value, i) => ({ index: i + 1, value, op: 'SCMP_CMP_EQ' }))
 }
 
-/** Returns the files for {@link runtimeFolder}, each with its name. @param hasPasta whether the way out leads through pasta */
+/** Returns the name and content of each file for {@link runtimeFolder}. @param hasPasta whether outbound traffic goes through pasta */
 export function toRuntimeFiles(
   command: ContainerCommand,
   image: ImageRoot,
@@ -69,9 +69,9 @@ export function toRuntimeFiles(
     root: { path: rootPath, readonly: readOnly },
     hostname,
     process: toProcess(command, image, container),
-    // Outer folders come first.
+    // Sort by path length, so that a parent folder is mounted before its subfolders.
     mounts: [...systemMounts, ...own.sort((a, b) => a.destination.length - b.destination.length)],
-    // The peer's user opens a device as a member of a group such as `render`.
+    // Keep the supplementary groups of the peer's user, because access to a device depends on a group such as `render`.
     annotations: devices && { 'run.oci.keep_original_groups': '1' },
     linux: {
       namespaces: ['pid', 'mount', 'ipc', 'uts'].map(type => ({ type })),
@@ -83,7 +83,7 @@ export function toRuntimeFiles(
   return [['config.json', JSON.stringify(spec)], ...Object.values(files).map((text, i) => [`${i}`, text] as const)]
 }
 
-/** Describes the first process of a container, or a further one. */
+/** Returns the OCI description of a container's main process, or of a process that is added later with `crun exec`. */
 export function toProcess(
   { argv, cwd = '/', env, terminal }: ContainerCommand,
   { uid, gid }: ImageRoot,

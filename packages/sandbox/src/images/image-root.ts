@@ -1,20 +1,20 @@
-// An image becomes the root of a command from inside the ordinary sandbox. The tool that does this creates mount points in files which
-// the authors control. If a link led that tool astray, it would still reach no more than any program.
+// A command switches to its image's root from inside the ordinary sandbox. The tool that does this creates mount points among files that
+// the authors control. So even if a symbolic link misleads the tool, it can access no more than any sandboxed program.
 
 import { readlinkSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 
 /** The image in which a command runs. */
 export interface ImageRoot {
-  /** The name of the root in the command's namespaces. */
+  /** The name of the image's root file system in the command's namespaces. */
   readonly name: string
-  /** The ids that the command sees as its own. */
+  /** The user id and group id that the command sees as its own. */
   readonly uid: number
   readonly gid: number
-  /** Paths of the ordinary sandbox that appear in the image. */
+  /** The paths of the outer sandbox that are bind-mounted into the image. */
   readonly mounts: ReadonlyArray<{
     readonly from: string
-    /** For a container: the folder inside `from` that appears instead of the whole. */
+    /** For a container: the subfolder of `from` to mount, instead of all of `from`. */
     readonly subpath?: string | undefined
     readonly to: string
     readonly isReadOnly?: boolean
@@ -23,12 +23,15 @@ export interface ImageRoot {
   readonly stopSignal: NodeJS.Signals
 }
 
-/** Where the ordinary sandbox has the root. */
+/** The path at which the outer sandbox mounts the image's root file system. */
 export const rootPath = '/instar/root'
 
 const linksMax = 40
 
-/** Follows the links in a path as a process in the root would. The result may not exist, and a running process can outdate it. */
+/**
+ * Resolves the symbolic links in a path as if `root` were `/`. The resulting path may not exist, and a running process can change the links
+ * afterwards.
+ */
 export function resolveInRoot(root: string, path: string): string {
   const rest = path.split('/')
   let done = '/'
@@ -49,7 +52,7 @@ function maybeReadLink(path: string): string | undefined {
   try {
     return readlinkSync(path)
   } catch {
-    // The path is no link, or does not exist yet.
+    // The path is not a symbolic link, or does not exist yet.
     return undefined
   }
 }

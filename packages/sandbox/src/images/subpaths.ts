@@ -1,13 +1,15 @@
-// A container can mount a folder inside a volume. Another service can replace that folder by a link at any moment, and crun would follow the
-// link to any path of the sandbox. So a script enters the folder first, checks where it is, and mounts its working directory for crun.
+// A container can mount a subfolder of a volume. Another service can replace that subfolder with a symbolic link at any moment, and crun
+// would follow the link to any path of the sandbox. So a script first changes into the subfolder, verifies its real path, and then
+// bind-mounts its working directory for crun.
 //
 // The script runs in the sandbox, because the peer can neither enter the folders of a container's users nor open a rehearsal's overlay.
 
 import { runtimeFolder } from './container-spec.js'
 import type { ImageRoot } from './image-root.js'
 
-// A missing folder gets the owner of its parent, so that the outer service can use it. Like a volume, a new or an empty folder of root then goes
-// to the user who writes it. A rehearsal cannot create a folder in a kept volume, and gets an empty one.
+// The script creates a missing subfolder with the owner of its parent, so that the service that mounts the parent can use it. As with a
+// volume, a new subfolder, or an empty one that root owns, is then chowned to the user who writes to it. A rehearsal cannot create a
+// subfolder in a kept volume, so it gets an empty folder instead.
 const script = `
 PATH=/usr/bin:/bin:/usr/sbin:/sbin; IFS=/; set -f; umask 022
 fail() { echo "The folder $subpath in $volume cannot be mounted, because $1" >&2; exit 1; }
@@ -31,7 +33,10 @@ while [ "$1" != -- ]; do
 done
 shift; cd /; exec "$@"`
 
-/** Returns an image whose mounts have no subpaths, and the words that must precede crun to provide their sources. */
+/**
+ * Returns the image with each subpath mount replaced by a plain bind mount, and the command prefix for crun that mounts the sources of
+ * those bind mounts.
+ */
 export function pinSubpaths(image: ImageRoot): { readonly image: ImageRoot; readonly prefix: readonly string[] } {
   const words: string[] = []
   const mounts = image.mounts.map(({ subpath, ...mount }, i) => {

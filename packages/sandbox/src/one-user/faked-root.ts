@@ -1,18 +1,21 @@
-// An image of a release that Instar 0.3.0 has built runs as one user, under a second bubblewrap.
+// An image in a release that Instar 0.3.0 built runs as a single user, inside a second, nested bubblewrap.
 
 import { resolveInRoot, rootPath, type ImageRoot } from '../images/image-root.js'
 
-/** These capabilities count only for the files and processes of the image. */
+/** The capabilities of the image's root user. They apply only to the files and processes of the image. */
 const capabilitiesOfRoot = ['CHOWN', 'DAC_OVERRIDE', 'FOWNER', 'FSETID', 'KILL', 'SETGID', 'SETUID', 'SETPCAP']
 
-/** Returns the options of the second bubblewrap. @param seen the peer's way to the root */
+/**
+ * Returns the options of the nested bubblewrap that runs an image as a single user.
+ * @param seen the path through which the peer accesses the image's root
+ */
 export function toImageOptions({ uid, gid, mounts }: ImageRoot, seen: string, cwd: string): string[] {
   const binds = mounts.map(each => ({ ...each, to: resolveInRoot(seen, each.to) }))
   return [
     ...['--unshare-user', '--uid', `${uid}`, '--gid', `${gid}`, '--cap-drop', 'ALL'],
     ...(uid === 0 ? capabilitiesOfRoot.flatMap(name => ['--cap-add', `CAP_${name}`]) : []),
     ...['--bind', rootPath, '/', '--dev-bind', '/dev', '/dev', '--bind', '/proc', '/proc', '--bind', '/sys', '/sys'],
-    // Outer folders come first.
+    // Sort by path length, so that a parent folder is mounted before its subfolders.
     ...binds
       .sort((a, b) => a.to.length - b.to.length)
       .flatMap(({ from, to, isReadOnly }) => [isReadOnly ? '--ro-bind' : '--bind', from, to]),
@@ -20,27 +23,27 @@ export function toImageOptions({ uid, gid, mounts }: ImageRoot, seen: string, cw
   ]
 }
 
-/** For each processor: its number in seccomp, and the system calls that change the owner of a file or the ids of a process. */
+/** For each CPU architecture: its seccomp id, and the system calls that change the owner of a file or the ids of a process. */
 const callsOnUsers: Partial<Record<string, { readonly arch: number; readonly calls: readonly number[] }>> = {
   x64: { arch: 0xc000003e, calls: [92, 93, 94, 260, 105, 106, 113, 114, 116, 117, 119] },
   arm64: { arch: 0xc00000b7, calls: [54, 55, 143, 144, 145, 146, 147, 149, 159] }
 }
 
 /**
- * Returns a seccomp filter with which `chown`, `setuid` and the like succeed, and do nothing. Only one user exists, so Linux would refuse
- * them. The filter protects nothing.
+ * Returns a seccomp filter that makes `chown`, `setuid` and similar calls succeed without any effect. The sandbox has only one user, so
+ * Linux would refuse them. The filter is not a security measure.
  */
 export function oneUserFilter(): Buffer {
   const { arch = 0, calls = [] } = callsOnUsers[process.arch] ?? {}
   const [load, jumpIfEqual, answer] = [0x20, 0x15, 0x06]
-  // Each instruction has a code, the instructions to skip if true and if false, and a value.
+  // Each BPF instruction has an opcode, the numbers of instructions to skip if true and if false, and a value.
   const program = [
-    [load, 0, 0, 4], // the processor
+    [load, 0, 0, 4], // load the CPU architecture
     [jumpIfEqual, 0, calls.length + 1, arch],
-    [load, 0, 0, 0], // the system call
+    [load, 0, 0, 0], // load the system call's number
     ...calls.map((call, i) => [jumpIfEqual, calls.length - i, 0, call]),
     [answer, 0, 0, 0x7fff0000], // allow
-    [answer, 0, 0, 0x00050000] // fail with the error number 0
+    [answer, 0, 0, 0x00050000] // skip the call, and return errno 0 (success)
   ]
   return Buffer.concat(
     program.map(([code = 0, ifTrue = 0, ifFalse = 0, value = 0]) => {

@@ -1,5 +1,6 @@
-// An image of 0.3.0 runs as one user. Many start scripts begin as root, and then start themselves again as the user of their server, for example with
-// `gosu postgres "$0"`. Here they would stay root, and repeat that for ever. So such a script starts as that user.
+// An image built by Instar 0.3.0 runs as a single user. Many entrypoint scripts start as root, and then re-execute themselves as their
+// server's user, for example with `gosu postgres "$0"`. With a single user, such a script would stay root and loop forever. So the peer
+// starts it as the server's user.
 
 import { readFileSync, statSync } from 'node:fs'
 import { resolve } from 'node:path'
@@ -8,16 +9,16 @@ import { noLinks } from '@instar/disk'
 import { resolveInRoot } from '../images/image-root.js'
 
 const userSwitch = /\b(?:gosu|su-exec|setuidgid|reuid|userspec)[ =]+["']?([\w$-]+)/g
-/** The id for a script that takes its user from a variable. */
+/** The user id and group id for a script that takes its user name from a variable. */
 const usualId = 1000
 const textBytesMax = 256 * 1024
 
-/** Returns the ids with which the commands of a process run. @param root the image's files, without links in its path */
+/** Returns the user id and group id for the commands of a process. @param root the folder with the image's files, whose path has no symbolic links */
 export function userOf({ image, run, env }: ProcessPlan, root: string): { uid: number; gid: number } {
   const { uid = 0, gid = 0, cwd = '/' } = image ?? {}
   if (uid !== 0) return { uid, gid }
   const folders = (env?.['PATH'] ?? '/usr/local/bin:/usr/bin:/bin').split(':')
-  // A wrapper such as `tini --` can stand before the script.
+  // Check the first four arguments, because a wrapper such as `tini --` can precede the script.
   const paths = run
     .slice(0, 4)
     .flatMap(word => (word.includes('/') ? [''] : folders).map(each => resolve(cwd, each, word)))
@@ -36,7 +37,7 @@ function textAt(root: string, path: string): string {
     const file = root + resolveInRoot(root, path)
     return noLinks.on(file, pinned => (statSync(pinned).size > textBytesMax ? '' : readFileSync(pinned, 'utf8')))
   } catch {
-    // Most words of a command name no file.
+    // Most arguments of a command are not the path of a file.
     return ''
   }
 }

@@ -4,7 +4,7 @@ import { go } from '../decision.js'
 import type { ScheduleFacts, ScheduleFunction } from '../facts.js'
 import { standingOf } from '../standing.js'
 
-/** Upgrades the peers in the waves of an order. A peer has passed when it has committed the version. */
+/** Upgrades the peers wave by wave, in the given order. A peer counts as `passed` once it has committed the version. */
 export function inWaves(order: WaveOrder): ScheduleFunction {
   return facts => {
     const { self, now } = facts
@@ -44,7 +44,10 @@ function enclosingOrder({ stages }: ScheduleFacts): WaveOrder {
   return stages === undefined ? [] : [{ type: 'canary', stages }]
 }
 
-/** Returns the other peers of the class. A function gets most of them only as counts, so they share the sample ids of their row. */
+/**
+ * Lists the other peers of this peer's class. A scheduling function receives most peers only as counts with a few sample ids, so several
+ * entries may have the same id.
+ */
 function othersOf({ self, inputs }: ScheduleFacts, isPatient: boolean): readonly WavePeer[] {
   const others = inputs.members.map(each => toWavePeer(each, statusOf(each, isPatient)))
   for (const row of inputs.counts) {
@@ -63,7 +66,7 @@ function statusOf(peer: Partial<PeerFacts>, isPatient: boolean): WaveStatus {
   if (peer.hasFailed) return 'failing'
   if (standing === 'committed') return 'passed'
   if (peer.isInconclusive) return 'inconclusive'
-  // A peer that goes silent during its upgrade keeps its place (R18).
+  // A peer that goes silent during its upgrade still counts as upgrading, so no other peer starts in its stead (R18).
   if (standing === 'upgrading') return peer.overstays ? 'stuck' : 'trying'
   if (!peer.reachable) return 'gone'
   return peer.overstays || (!isPatient && (peer.isBlocked || standing === 'behind')) ? 'late' : 'waiting'

@@ -10,7 +10,7 @@ const issuedSchema = z.strictObject({
   peer: z.string().optional(),
   class: z.string(),
   groups: z.array(z.string()),
-  /** When the last membership from this document ends. Absent if it never ends. */
+  /** When the last membership that this certificate or invitation grants expires. Absent if it never expires. */
   expiresMs: z.int().optional(),
   atMs: z.int()
 })

@@ -1,12 +1,12 @@
-// Only members may download code. But an author who releases from a build server needs the previous code, and should leave no member
-// behind. So that server's short-lived peer shows a pass: its peer id, signed with a targets key.
+// Only members may download code. An author who releases from a build server needs the previous version's code, but the server's temporary
+// peer should not become a member. So that peer presents an author pass instead: its peer id, signed with a targets key.
 
 import type { Signer } from '../keys/signer.js'
 import { verifies } from '../metadata/public-key.js'
 import { keyOf } from '../trust/reading.js'
 import type { TrustState } from '../trust/state.js'
 
-/** Signs a pass for one peer. @throws InstarError KeyLocked, SignerFailed */
+/** Signs a pass that lets one peer download code without being a member. @throws InstarError KeyLocked, SignerFailed */
 export async function createAuthorPass(signer: Signer, network: string, peer: string): Promise<string> {
   return `${signer.key.keyId} ${Buffer.from(await signer.sign(statement(network, peer))).toString('hex')}`
 }
@@ -18,7 +18,7 @@ export function isAuthorPass(trusted: TrustState, peer: string, pass: string): b
   return key !== undefined && verifies(key, statement(trusted.network, peer), signature)
 }
 
-/** The statement is not JSON, so its signature can never pass as that of a trust document. */
+/** Returns the bytes that an author pass signs. They are not JSON, so the signature cannot be reused for a trust document. */
 function statement(network: string, peer: string): Uint8Array {
   return Buffer.from(`instar-author-pass 1 ${network} ${peer}`)
 }

@@ -30,11 +30,11 @@ export interface Certificate extends AdmissionTerms {
   readonly peer: string
   /** The serial number of the invitation that this certificate was created from. Revoking the invitation revokes the certificate too. */
   readonly invitation?: string
-  /** The length of the membership that the admission keys have granted, or Infinity. A renewal grants the same length again. */
+  /** The membership duration that the admission keys have granted, or Infinity. A renewal grants the same duration again. */
   readonly memberMs: number
-  /** The peers that can confirm the certificate. Present only while the certificate is provisional. */
+  /** The ids of the witnesses that can confirm the certificate. Present only while the certificate is provisional. */
   readonly awaits?: readonly string[]
-  /** The peer that has confirmed the certificate, and the certificate as it was before. */
+  /** The witness that has confirmed the certificate, and the provisional certificate from before that confirmation. */
   readonly confirmed?: { readonly by: string; readonly provisional: Certificate }
 }
 
@@ -46,10 +46,10 @@ export interface CertificateParts {
   readonly confirmation?: z.infer<typeof confirmationSchema>
 }
 
-/** `witness` is an index into the witnesses of the invitation. */
+/** The schema of a witness's confirmation of a certificate. `witness` is an index into the invitation's list of witnesses. */
 export const confirmationSchema = z.strictObject({ witness: z.int().min(0), sig: z.string() }).optional()
 
-/** The form of a certificate. It never grows, because older releases would not admit its owner (§16). */
+/** The schema of a certificate. Never add a field, because older releases would reject the certificate and not admit its peer (§16). */
 export const certificateSchema = z.strictObject({
   _type: z.literal('certificate'),
   ...termsFields,
@@ -101,7 +101,10 @@ function readTerms(signed: JsonObject): Verdict<Certificate> {
   return accept({ ...terms.value, memberMs, network: parsed.data.network, peer: parsed.data.peer })
 }
 
-/** Describes any way in which a certificate exceeds the terms of its invitation. The admission keys approved only those terms. */
+/**
+ * Describes how a certificate exceeds the terms of its invitation, or returns undefined if it does not. The admission keys approved only
+ * those terms.
+ */
 function excessOverInvitation(certificate: Certificate, invitation: Invitation): string | undefined {
   if (certificate.class !== invitation.class) return 'it is for another class than its invitation'
   if (certificate.groups.some(group => !invitation.groups.includes(group)))
@@ -135,13 +138,13 @@ export function verifyCertificate(trusted: TrustState, bytes: Uint8Array): Verdi
     : reject('BadSignature', 'the signature of its witness does not match')
 }
 
-/** Reads a certificate that this peer has verified before, under the same admission keys. Checks all but the signatures. Never throws. */
+/** Reads a certificate that this peer has verified before, under the same admission keys. Checks everything except the signatures. Never throws. */
 export function restoreCertificate(bytes: Uint8Array, network: string): Verdict<Certificate> {
   const parts = splitCertificate(bytes, network)
   return parts.verdict === 'accept' ? readCertificate(parts.value) : parts
 }
 
-/** Returns the bytes that a witness signs. They include the invitation, so that the confirmation fits no other invitation. */
+/** Returns the bytes that a witness signs. They include the invitation, so that the confirmation cannot be reused with another invitation. */
 export function confirmedBytes({ certificate, invitation }: CertificateParts): Uint8Array {
   return Buffer.concat([Buffer.from('/instar/confirmation/1\n'), certificate.body, invitation?.body ?? Buffer.of()])
 }
@@ -151,19 +154,25 @@ function isConfirmedBy(peer: string, parts: CertificateParts): boolean {
   return key !== undefined && verifies(key, confirmedBytes(parts), parts.confirmation?.sig ?? '')
 }
 
-/** Drops the confirmation of a revoked witness. A thief of that peer's key could otherwise use expired tickets for ever. */
+/**
+ * Makes a certificate provisional again if its witness has been revoked. Otherwise an attacker with the witness's key could confirm
+ * certificates from expired invitations for ever.
+ */
 export function withoutRevokedWitness(trusted: TrustState, certificate: Certificate): Certificate {
   const { confirmed } = certificate
   return confirmed !== undefined && isPeerRevoked(trusted, confirmed.by) ? confirmed.provisional : certificate
 }
 
-/** Whether a peer is revoked by its id. A peer that is only declared gone is not revoked. */
+/** Whether the admission document revokes this peer id. A member that is only declared gone does not count as revoked. */
 export function isPeerRevoked(trusted: TrustState, peer: string): boolean {
   const exclusion = admissionOf(trusted).excluded.get(peer)
   return exclusion !== undefined && exclusion.upToEpoch === undefined
 }
 
-/** Sorts the certificates of one peer, best first: by expiry, then direct before confirmed before provisional, then newest first. */
+/**
+ * Compares two certificates of one peer, so that the best sorts first. The later expiry wins. On a tie, a directly signed certificate beats
+ * a confirmed one, which beats a provisional one. On a further tie, the newer certificate wins.
+ */
 export function compareCertificates(a: Certificate, b: Certificate): number {
   if (a.expiresMs !== b.expiresMs) return b.expiresMs - a.expiresMs
   const rankOf = ({ invitation, awaits }: Certificate) =>

@@ -25,13 +25,13 @@ import {
 } from './terms.js'
 
 /**
- * An invitation for new peers. The holder of its private key can issue any number of certificates within the invitation's terms. They expire
- * with the invitation, unless a witness confirms them before. Revoking the invitation revokes all of them.
+ * An invitation for new peers. The holder of its private key can issue any number of certificates within the invitation's terms. These
+ * certificates expire with the invitation, unless a witness confirms them first. Revoking the invitation revokes all of them.
  */
 export interface Invitation extends AdmissionTerms {
   readonly network: string
   readonly key: PublicKey
-  /** The ids of the peers that can confirm its certificates. */
+  /** The ids of the peers that can confirm certificates created from this invitation. */
   readonly witnesses: readonly string[]
   /** How long a confirmed certificate is valid. Infinity means until it is revoked. */
   readonly memberMs: number
@@ -44,7 +44,7 @@ export interface BearerInvitation {
   readonly secret: string
 }
 
-/** The form of an invitation. Like that of a certificate, it never grows (§16). */
+/** The schema of an invitation. Never add a field, because older releases would reject the invitation (§16). */
 export const invitationSchema = z.strictObject({
   _type: z.literal('invitation'),
   ...termsFields,

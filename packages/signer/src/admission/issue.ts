@@ -113,13 +113,16 @@ export async function acceptInvitation(
   return bytes
 }
 
-/** A peer that signs with the key of its id. */
+/** A peer that confirms certificates. It signs with the private key that belongs to its peer id. */
 interface Witness {
   readonly peer: string
   sign(bytes: Uint8Array): Uint8Array | Promise<Uint8Array>
 }
 
-/** Adds a confirmation to a provisional certificate. Returns undefined unless the certificate is valid now and awaits this witness. */
+/**
+ * Adds a witness's confirmation to a provisional certificate. Returns undefined unless the certificate is valid now and its invitation
+ * names this witness.
+ */
 export async function confirmCertificate(
   trusted: TrustState,
   bytes: Uint8Array,

@@ -1,5 +1,6 @@
-// Thousands of certificates can contain the same invitation, and name the same witness. This file caches the work on those parts. Each
-// cache key covers all inputs of its result, so a hit never changes a verdict. A flood of invitations can only cause misses.
+// Thousands of certificates can contain the same invitation and name the same witness, so this file caches the parsing and verification of
+// those parts. Each cache key covers all inputs of its result, so a cache hit never changes a verdict. A flood of different invitations can
+// only cause cache misses.
 
 import { setNewest, type Json, type Verdict } from '@instar/core'
 import { flawOfValues } from '../metadata/canonical.js'
@@ -14,9 +15,9 @@ const terms = new WeakMap<AdmissionEnvelope, Verdict<Invitation>>()
 const verdicts = new WeakMap<TrustState, WeakMap<AdmissionEnvelope, Verdict<unknown>>>()
 const witnessKeys = new Map<string, PublicKey>()
 
-/** Like {@link readEnvelope}, but returns one object for all recent invitations with the same JSON. */
+/** Like {@link readEnvelope}, but cached: it returns the same object for recently seen invitations with identical JSON. */
 export function readSharedInvitation(value: Json, network: string): Verdict<AdmissionEnvelope> {
-  // Values without a canonical form can have the text of another value: -0 looks like 0.
+  // Bypass the cache for values without a canonical form. Their cache key could collide with another value's, because -0 is written as 0.
   if (flawOfValues(value) !== undefined) return readEnvelope(value, 'invitation', network)
   const key = `${network} ${JSON.stringify(value)}`
   const known = envelopes.get(key)
@@ -25,12 +26,12 @@ export function readSharedInvitation(value: Json, network: string): Verdict<Admi
   return verdict
 }
 
-/** Like {@link readInvitation}, but reads each result of {@link readSharedInvitation} only once. */
+/** Like {@link readInvitation}, but caches the result for each envelope from {@link readSharedInvitation}. */
 export function termsOfSharedInvitation(envelope: AdmissionEnvelope): Verdict<Invitation> {
   return getOrInsert(terms, envelope, () => readInvitation(envelope))
 }
 
-/** Like {@link verifyByRole}, but verifies each result of {@link readSharedInvitation} only once for each trust state. */
+/** Like {@link verifyByRole}, but caches the verdict for each trust state and each envelope from {@link readSharedInvitation}. */
 export function verifySharedInvitation(trusted: TrustState, envelope: AdmissionEnvelope): Verdict<unknown> {
   const known = getOrInsert(verdicts, trusted, () => new WeakMap())
   return getOrInsert(known, envelope, () => verifyByRole(trusted, envelope))
@@ -42,14 +43,14 @@ const base58 = '123456789ABCDEFGHJKLMNPQRSTUVWXYZabcdefghijkmnopqrstuvwxyz'
 export function findWitnessKey(peer: string): PublicKey | undefined {
   const known = witnessKeys.get(peer)
   if (known !== undefined) return known
-  // A peer id is the peer's Ed25519 public key after a fixed prefix, in base 58.
+  // A peer id is the base 58 encoding of a fixed prefix followed by the peer's Ed25519 public key.
   const id = Array.from(peer).reduce((sum, digit) => sum * 58n + BigInt(base58.indexOf(digit)), 0n)
   try {
     const key = createPublicKeyOf('ed25519', /^2408011220(.{64})$/.exec(id.toString(16))?.[1] ?? '')
     setNewest(witnessKeys, peer, key, cachedMax)
     return key
   } catch {
-    // No signature matches such an id.
+    // The id contains no valid key, so no signature can match it.
     return undefined
   }
 }

@@ -5,9 +5,9 @@ import { toExpires } from '../authoring/bodies.js'
 import type { JsonObject } from '../metadata/canonical.js'
 import type { AdmissionType } from './envelope.js'
 
-/** How long an invitation can admit new peers at most (§5). */
+/** The maximum time for which an invitation can admit new peers (§5). */
 export const invitationLifeMaxMs = 90 * 86_400_000
-/** The longest limited membership. It keeps all dates within years of four digits. */
+/** The maximum duration of a membership that expires. This limit ensures that every expiry date has a four-digit year. */
 const lifeMaxMs = 36_500 * 86_400_000
 /** The tolerated clock skew between a signer and a verifying peer. New certificates are backdated by this amount. */
 export const clockToleranceMs = 10 * 60_000
@@ -41,7 +41,7 @@ const time = z
 const name = /^[A-Za-z][A-Za-z0-9._-]{0,63}$/
 const group = /^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/
 
-/** The length of a limited membership. */
+/** The schema for the duration of a membership that expires. */
 export const lifeMsField = z.int().min(1000).max(lifeMaxMs)
 
 export const termsFields = {
@@ -81,7 +81,10 @@ export function termsBody(type: AdmissionType, init: TermsInit): JsonObject & { 
   throw new InstarError('BadInput', `The terms of this admission are not valid: ${flawOf(parsed.error)}.`)
 }
 
-/** @throws InstarError BadInput if no admission can last this long */
+/**
+ * Checks the lifetime of a certificate or invitation.
+ * @throws InstarError BadInput unless it is Infinity, or between one second and 100 years
+ */
 export function assertLife(lifeMs: number): void {
   if (lifeMs !== Infinity && !lifeMsField.safeParse(lifeMs).success)
     throw new InstarError(

@@ -7,10 +7,7 @@ import { baseOf, registerOf } from './register.js'
 import { assertFits, isPublished, quorumsOf, type Quorum } from './sign.js'
 import { listOf, short } from '../text.js'
 
-/**
- * Describes in words what a signer approves by signing this proposal. Each string is one line, even if an author's text contains line
- * breaks.
- */
+/** Describes what a signer approves by signing this proposal. Each string is one line, even if an author's text contains line breaks. */
 export function describeProposal(proposal: Proposal, trusted: TrustState): readonly string[] {
   const quorums = quorumsOf(proposal, trusted)
   return [
@@ -36,8 +33,8 @@ function describeFrame(proposal: Proposal, trusted: TrustState): string {
   const role = roleOf(proposal)
   const what = role === 'targets' ? 'targets revision' : role
   const { base } = proposal
-  // Show `none` if the document has no predecessor, which is indicated by `base.hash` being the network id. This test does not work for
-  // roots, because the network id is also the hash of root 1.
+  // Show `none` if the document has no predecessor, in which case `base.hash` is the network id. Root documents are excluded from this
+  // test, because the network id is also the hash of root 1.
   const from = role !== 'root' && base.hash === trusted.network ? 'none' : String(base.version)
   const until = textOf(field(proposal.body, 'expires'))
   const before = registerOf(trusted, role)

@@ -32,11 +32,14 @@ export interface NetworkInit {
    * holder. If such a role has fewer than four keys, the default is a simple majority. The other roles default to 1.
    */
   readonly thresholds?: Partial<Record<MetadataRole, number>>
-  /** The token of a first client. */
+  /** A client token to list in the first admission document. */
   readonly token?: Token | undefined
-  /** The ids of the first members that may read details. */
+  /** The ids of the network's first support members. */
   readonly support?: readonly string[]
-  /** Whether strangers learn nothing about members, and only support members learn names. It can never be changed. */
+  /**
+   * Whether the network is private: peers reveal nothing about members to strangers, and only support members see the members' names. This
+   * setting can never be changed.
+   */
   readonly isPrivate?: boolean
 }
 

@@ -9,7 +9,7 @@ const limits = { bytesMax: 16 * 1024 * 1024, depthMax: 14, itemsMax: 1_000_000 }
 
 const baseSchema = z.object({ version: z.int().min(0), hash: digest })
 
-/** The list of discarded proposals is short, because a longer one would bury the important entries. */
+/** The list of discarded proposals is limited to 16 entries, so that a signer does not overlook the important ones. */
 const discardedSchema = z.array(z.object({ hash: digest, keyIds: z.array(digest).max(signaturesMax) })).max(16)
 
 /** Encodes a proposal as indented JSON, because people read it before they sign. */

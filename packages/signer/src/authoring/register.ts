@@ -13,7 +13,7 @@ export type Register = Pick<Held<unknown>, 'version' | 'bodyHash' | 'signed' | '
 
 /** The number, the expiry and the predecessor of a new document. */
 export interface Frame {
-  /** The predecessor of the new document; see {@link baseOf}. */
+  /** The document that the new one builds on; see {@link baseOf}. */
   readonly base: Register | undefined
   readonly version: number
   /** The expiry as text, in the format of TUF. */

@@ -18,7 +18,7 @@ import type { Proposal, ProposalOf } from './proposal.js'
 import { assertReadable, bodyHashOf, bodyOf, numberOf, rebuiltBody, roleOf } from './propose.js'
 import { baseOf, registerOf } from './register.js'
 
-/** The signer, the trusted documents to compare with, and the ledger of everything that the key has signed. */
+/** The inputs for signing a proposal: the signer, the trusted documents to check it against, and the ledger of the key's earlier signatures. */
 export interface SignInit {
   readonly trusted: TrustState
   readonly signer: Signer

@@ -47,7 +47,7 @@ async function run(
   // The program must not see the passphrase of other keys.
   const { INSTAR_PASSPHRASE: _, ...env } = process.env
   const child = spawn(program, args, { cwd, shell: false, env: { ...env, ...signingEnv }, stdio: 'pipe' })
-  // Ignore a broken pipe. A program can answer without reading its input, and its signature is verified anyway.
+  // Ignore a broken pipe. A program can write a signature without reading its input, and its signature is verified anyway.
   child.stdin.on('error', () => undefined)
   child.stdin.end(bytes)
   const errors = collect(child, 'stderr')

@@ -121,7 +121,7 @@ function signerOf(part: PrivatePart, stored: StoredKey, unlock: Unlock): Signer 
   }
 }
 
-/** Creates a signer that decrypts its key once, at the first signature. */
+/** Creates a signer that decrypts its private key when it first signs, and then keeps the key in memory. */
 function createSealedSigner(sealed: SealedKey, { role, key, file }: StoredKey, unlock: Unlock): Signer {
   let pair: Promise<KeyPair> | undefined
   async function decrypt(): Promise<KeyPair> {

@@ -16,14 +16,14 @@ import { assertUsablePassphrase, createUnlock, noPassphrase, type PassphraseSour
 export interface Keystore {
   readonly directory: string
   readonly keys: readonly StoredKey[]
-  /** The signers that were created for a role, sorted by key id. An encrypted key is decrypted at its first signature. */
+  /** Returns the signers of the keys that were created for a role, sorted by key id. An encrypted key is decrypted when it first signs. */
   keysFor(role: MetadataRole): readonly Signer[]
 }
 
 /** How many keys to create for each role. The default is 1. */
 export type KeyCounts = Readonly<Partial<Record<MetadataRole, number>>>
 
-/** How new private keys are stored. `unencrypted`: anyone who can read the file has the key. Use that only for experiments. */
+/** How new private keys are stored. With `unencrypted`, anyone who can read the file can use the key, so choose that only for experiments. */
 export type NewProtection = 'unencrypted' | { readonly passphrase: string; readonly logN?: number }
 
 /** A key to add. It is a key pair in memory, a key held by an external program, or another person's public key. */

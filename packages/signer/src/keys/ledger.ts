@@ -116,7 +116,10 @@ function isSame(a: LedgerEntry, b: LedgerEntry): boolean {
   return a.keyId === b.keyId && a.hash === b.hash
 }
 
-/** Whether an entry is recorded already. @throws InstarError ProposalConflict */
+/**
+ * Whether the ledger already has this entry.
+ * @throws InstarError ProposalConflict if the key has signed different content with the same number
+ */
 function isRecorded(known: readonly LedgerEntry[], entry: LedgerEntry): boolean {
   const { network, keyId, kind, number, hash } = entry
   const before = known.find(

@@ -19,7 +19,7 @@ export async function assertPrivate(path: string): Promise<void> {
   )
 }
 
-/** Creates a directory (mode 0700) and its parents. A directory that exists already has to be private. */
+/** Creates a directory (mode 0700) and its parents. If the directory already exists, checks that only its owner can access it. */
 export async function makePrivateDirectory(path: string): Promise<void> {
   const made = await mkdir(path, { recursive: true, mode: 0o700 })
   // `mkdir` applies the umask to the mode, so set the new directory's mode explicitly.
@@ -48,7 +48,7 @@ export async function readPassphraseFile(path: string): Promise<string> {
 async function readStart(path: string): Promise<string> {
   try {
     await assertPrivate(path)
-    // Read a stream: the file may be a pipe, which has no size and delivers its content in pieces.
+    // Use a stream, because the file may be a pipe, which has no size and delivers its content in chunks.
     return (await buffer(createReadStream(path, { end: bytesMax - 1 }))).toString('utf8')
   } catch (cause) {
     if (cause instanceof InstarError) throw cause
@@ -60,7 +60,7 @@ async function readStart(path: string): Promise<string> {
 }
 
 /**
- * Reads a private file that consists of lines. The text is empty if the file does not exist.
+ * Reads the text of a ledger file, which only its owner may access. Returns an empty string if the file does not exist.
  *
  * @throws InstarError BadInput if it cannot be read, KeyUnsafe if other users can access it
  */
@@ -78,9 +78,8 @@ export async function readLineFile(file: string): Promise<string> {
 }
 
 /**
- * Parses all complete lines. Text after the last newline is ignored, because a crash cut it off.
- *
- * @param flaw completes the message "Line 7 of …" if a line is damaged
+ * Parses each complete line of a ledger as JSON. Text after the last newline is ignored, because it is a write that a crash interrupted.
+ * @param damageMessage completes the message "Line 7 of …" if a line is damaged
  */
 export function parseLines<T>(text: string, schema: z.ZodType<T>, file: string, flaw: string): readonly T[] {
   const lines = text.split('\n').slice(0, -1)

@@ -2,7 +2,7 @@ import { InstarError } from '@instar/core'
 import pLimit from 'p-limit'
 import { deriveKey, openSealedKey, type Kdf, type SealedKey } from './sealed-key.js'
 
-/** The key that needs a passphrase, and how many wrong passphrases were given so far. */
+/** A request for a passphrase: the key file that needs it, and the number of wrong attempts so far. */
 interface PassphraseQuestion {
   readonly file: string
   readonly wrong: number
@@ -14,7 +14,7 @@ interface PassphraseQuestion {
  */
 export type PassphraseSource = (question: PassphraseQuestion) => Promise<string>
 
-/** Decrypts a private key. It asks for a passphrase only if no known passphrase fits. */
+/** Decrypts a private key. It asks for a passphrase only if none of the passphrases that were already entered works. */
 export type Unlock = (sealed: SealedKey, label: Uint8Array, file: string) => Promise<Buffer>
 
 const attemptsMax = 3

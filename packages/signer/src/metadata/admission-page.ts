@@ -1,5 +1,6 @@
-// Revocations and gone members that do not fit into the admission document lie in pages (§5). The document links to one page by its hash,
-// and that page lists the hashes of the others. So the document's signatures and its number cover all pages.
+// Revocations and gone members that do not fit into the admission document are stored in separate documents, called pages (§5). The
+// admission document links to the first page by its hash, and that page lists the hashes of the others. So the admission document's
+// signatures and number also cover all pages.
 
 import { accept, defined, reject, type Verdict } from '@instar/core'
 import * as z from 'zod'
@@ -9,10 +10,10 @@ import { digest } from './target-entry.js'
 
 /** How many revocations and gone members one page of the admission document holds. */
 export const admissionPageEntriesMax = 1000
-/** How many pages an admission document can have. Gone members may fill half of them. */
+/** The maximum number of pages of an admission document. Gone members may fill at most half of them, so that space remains for revocations. */
 export const admissionPagesMax = 256
 
-/** The releases of Instar that read pages. */
+/** The range of Instar releases that can read the pages of an admission document. */
 export const admissionPagesRuntime = '>=0.5.0'
 
 /** The serial number of a revoked certificate or invitation, or an excluded peer. */
@@ -25,40 +26,40 @@ const pageSchema = z.object({
   removals: z.array(z.union([serialText, exclusionSchema])).max(admissionPageEntriesMax)
 })
 
-/** One page, with the exact bytes that are stored and sent. */
+/** One overflow page of the admission document, with the exact bytes that are stored and sent. */
 export interface AdmissionPage {
   readonly hash: string
   readonly bytes: Uint8Array
-  /** The hashes of further pages. */
+  /** The hashes of the other pages that this page links to. */
   readonly pages: readonly string[]
   readonly removals: readonly Removal[]
 }
 
-/** Whether a removal is permanent. The other kind declares a member gone. */
+/** Whether a removal is a permanent revocation. Any other removal declares a member gone until it restarts. */
 export function isRevocation(removal: Removal): boolean {
   return typeof removal === 'string' || removal.upToEpoch === undefined
 }
 
-/** Encodes one page. Equal content gives an equal hash. */
+/** Encodes one page of the admission document. The same content always gives the same hash. */
 export function createPage(removals: readonly Removal[], pages: readonly string[] = []): AdmissionPage {
   const json = removals.map(each => (typeof each === 'string' ? each : toExclusionJson(each)))
   const bytes = canonicalBytes({ _type: pageType, format: 1, pages, removals: json })
   return { hash: hashOf(bytes), bytes, pages, removals }
 }
 
-/** Splits removals into pages, of which only the last may have room left. */
+/** Splits removals into pages. Every page except the last is full. */
 export function createPages(removals: readonly Removal[]): AdmissionPage[] {
   return Array.from({ length: Math.ceil(removals.length / admissionPageEntriesMax) }, (_, i) =>
     createPage(removals.slice(i * admissionPageEntriesMax, (i + 1) * admissionPageEntriesMax))
   )
 }
 
-/** Converts an exclusion to its signed form. */
+/** Converts a peer's exclusion to the JSON form that is signed. */
 export function toExclusionJson({ peer, upToEpoch }: Exclusion): JsonObject {
   return { peer, ...defined({ upToEpoch }) }
 }
 
-/** Whether parsed JSON claims to be a page. */
+/** Whether the `_type` of parsed JSON marks it as a page of the admission document. Does not validate the content. */
 export function isPage(shape: JsonObject): boolean {
   return field(shape, '_type') === pageType
 }

@@ -5,7 +5,7 @@ import { digest, parseValue, readDelegatedValues } from './target-entry.js'
 
 const groupName = /^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/
 
-/** The serial number of a certificate or an invitation. */
+/** The schema for the serial number of a certificate or an invitation. */
 export const serialText = z.string().regex(/^[0-9a-f]{32}$/)
 const revokedValue = z.strictObject({
   format: z.literal(1),
@@ -42,7 +42,10 @@ export const groupConfigurationSchema = z
 
 const supportSchema = z.array(peerIdText).refine(isAscending).default([])
 
-/** The forms of all values in an admission document. They never grow, because older releases would then miss revocations (§16). */
+/**
+ * The schemas of all values in an admission document. Never add a field, because older releases would reject the document and so miss its
+ * revocations (§16).
+ */
 export const admissionSchemas = {
   revoked: revokedValue,
   excluded: excludedValue,
@@ -67,13 +70,13 @@ export interface AdmissionMetadata {
   /** The tokens of clients, by name. */
   readonly tokens: ReadonlyMap<string, Token>
   readonly groups: ReadonlyMap<string, GroupConfiguration>
-  /** The members that may read details: the shared output of other members, and their names in a private network. */
+  /** The ids of the support members. They may read the output that other members share, and the members' names in a private network. */
   readonly support: ReadonlySet<string>
-  /** Present if some revocations or gone members lie in pages. */
+  /** Links to the document's pages. Present only if some revocations or gone members did not fit into the document. */
   readonly links?: readonly PageLink[]
 }
 
-/** The rules of a peer that has no admission document. */
+/** The empty admission rules, which apply while a peer has no admission document. */
 export const emptyAdmission: AdmissionMetadata = Object.freeze({
   revoked: new Set<string>(),
   excluded: new Map<string, never>(),
@@ -91,14 +94,15 @@ interface PageLink {
 const linkText = /^([GR])([z1-9a-f]{64})seePages$/
 
 /**
- * Writes a link as a gone member with an id that no key has. A command of 0.4.0 copies such an entry into the next document. It would drop
- * a field of `signed.instar`, and with it all revocations in the pages (§16). Base 58 has no 0, so z takes its place.
+ * Encodes the link to the pages as a gone member, with a fake peer id that belongs to no key. Instar 0.4.0 copies such an entry when it
+ * builds the next admission document. It would drop a link in `signed.instar`, and so lose all revocations in the pages (§16). The hash's
+ * digit 0 is written as z, because base 58 has no 0.
  */
 export function toLinkEntry({ hash, hasRevocations }: PageLink): Exclusion {
   return { peer: `${hasRevocations ? 'R' : 'G'}${hash.replaceAll('0', 'z')}seePages`, upToEpoch: 1 }
 }
 
-/** Returns the link that an entry stands for, or undefined for a real peer. */
+/** Decodes the page link that {@link toLinkEntry} wrote as an exclusion. Returns undefined for the exclusion of a real peer. */
 export function fromLinkEntry({ peer }: Exclusion): PageLink | undefined {
   const [, kind, hash] = linkText.exec(peer) ?? []
   return hash === undefined ? undefined : { hash: hash.replaceAll('z', '0'), hasRevocations: kind === 'R' }
@@ -133,7 +137,7 @@ export function readAdmission(signed: JsonObject): AdmissionMetadata {
   }
 }
 
-/** The list lies in `signed.instar`, because older releases would refuse a further value (§16). */
+/** Reads the ids of the support members. They are stored in `signed.instar`, because older releases would reject an unknown target entry (§16). */
 function readSupport(signed: JsonObject): ReadonlySet<string> {
   const parsed = supportSchema.safeParse(field(field(signed, 'instar'), 'marked'))
   if (!parsed.success) throw new TypeError('its list of support members is malformed')

@@ -90,7 +90,7 @@ export function parseShape(bytes: Uint8Array): Verdict<JsonObject> {
   return isObject(json.value) ? accept(json.value) : reject('NotATrustDocument', 'not a JSON object')
 }
 
-/** Reads the fields of a document without verifying them. This takes little time. Never throws. */
+/** Reads the fields of a document without verifying them. This is cheap enough for untrusted input. Never throws. */
 export function parseEnvelope(shape: JsonObject, byteLength: number): Verdict<Envelope> {
   const signed = field(shape, 'signed')
   if (!isObject(signed)) return reject('NotATrustDocument', 'no `signed` object')

@@ -1,5 +1,6 @@
-// Signatures are the largest cost of a peer in a large network, and libsodium verifies them almost three times as fast as Node.
-// It also refuses some keys that Node accepts. All peers must agree on each signature, so Node has the last word on a refusal.
+// In a large network, signature checks are the largest cost for a peer, and libsodium performs them almost three times as fast as Node.
+// However, libsodium rejects some keys that Node accepts. All peers must agree on each signature, so Node rechecks every signature that
+// libsodium rejects.
 
 import { verify } from 'node:crypto'
 import { createRequire } from 'node:module'
@@ -8,7 +9,10 @@ interface Sodium {
   crypto_sign_verify_detached(signature: Uint8Array, message: Uint8Array, key: Uint8Array): boolean
 }
 
-/** Most commands and starts verify fewer signatures than this, and so do not load the library. */
+/**
+ * The number of verified signatures after which libsodium is loaded. Most commands and peer start-ups verify fewer, and so avoid the cost
+ * of loading it.
+ */
 export const verifiedBeforeSodium = 500
 
 let verifiedCount = 0
@@ -28,7 +32,7 @@ export function maybeLoadSodium(): Sodium | undefined {
   try {
     return createRequire(import.meta.url)('sodium-native') as Sodium
   } catch {
-    // Node gives the same results.
+    // Fall back to Node's verification, which gives the same results.
     return undefined
   }
 }

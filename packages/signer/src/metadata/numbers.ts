@@ -15,8 +15,8 @@ const numbersPerDelegator: Readonly<Record<MetadataRole, number>> = {
 }
 
 /**
- * Returns the highest document number that a role may use. A root or targets document lists the role's keys, and each new version of that
- * document raises the limit.
+ * Returns the limit that a role's document numbers must stay below. A root or targets document lists the role's keys, and each new version
+ * of that document raises the limit.
  *
  * An attacker with a stolen key can use up all numbers below the limit (a fast-forward attack). Replacing the stolen key also raises the
  * limit, so the new keys always have numbers available.

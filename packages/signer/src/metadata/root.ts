@@ -17,8 +17,8 @@ export type Decision = string
 export const keepNone = 'none'
 
 /**
- * The value of `signed.instar` in the first root of a private network. Instar 0.2.0 would pass on what it learns about members. It expects
- * an object here, so it trusts nothing of such a network, and asks for an update.
+ * The value of `signed.instar` that marks the first root of a private network. It is a string on purpose, because Instar 0.2.0 would leak
+ * information about members. That release expects an object here, so it rejects the root and tells its operator to update.
  */
 export const privateRoot = 'private'
 

@@ -1,5 +1,6 @@
-// Joins the newest admission document with its pages (§5). The document applies at once, even if its pages arrive later or never. Until all
-// have arrived, the earlier removals stay in force, so a neighbour cannot readmit a peer by withholding a page (R19).
+// Merges the newest admission document with its overflow pages (§5). The document applies immediately, even if its pages arrive later or
+// never. Until all pages have arrived, the removals from earlier documents stay in force. So a neighbour cannot readmit a revoked peer by
+// withholding a page (R19).
 
 import { isDeepStrictEqual } from 'node:util'
 import { accept, ignore, type Verdict } from '@instar/core'
@@ -22,27 +23,33 @@ export function unpagedAdmission({ admission, lapsed }: TrustState): AdmissionMe
   return (admission ?? lapsed.admissions[0])?.model ?? emptyAdmission
 }
 
-/** Returns the content of the newest admission document, with those of its own pages that have arrived. */
+/**
+ * Returns the content of the newest admission document, merged with the linked pages that have arrived. Pages of earlier documents are not
+ * included.
+ */
 export function listedAdmission(state: TrustState): AdmissionMetadata {
   return withRemovals(unpagedAdmission(state), state.paged?.listed.flatMap(each => each.removals) ?? [])
 }
 
-/** Returns the hashes of the pages that this peer knows of, but lacks. */
+/** Returns the hashes of the pages that the admission document links to, but that this peer has not received. */
 export function missingPages({ paged }: TrustState): readonly string[] {
   return paged?.missing ?? []
 }
 
-/** Whether the admission document has no room for some revocations. Releases before 0.5.0 do not obey those. */
+/** Whether some revocations did not fit into the admission document and are in its pages. Releases before 0.5.0 do not enforce those revocations. */
 export function hasPagedRevocations({ links = [] }: AdmissionMetadata): boolean {
   return links.some(each => each.hasRevocations)
 }
 
-/** Whether a missing page may contain a revocation. Missing gone members only make this peer wait longer. */
+/**
+ * Whether a page that this peer lacks may contain a revocation. A page with only gone members is harmless to miss: the peer just waits
+ * longer for those members.
+ */
 export function lacksRevocations(state: TrustState): boolean {
   return missingPages(state).length > 0 && hasPagedRevocations(unpagedAdmission(state))
 }
 
-/** Returns all pages to store. */
+/** Returns the admission pages that the peer must store: those of the newest document, and earlier pages that still apply. */
 export function heldPages({ paged }: TrustState): readonly AdmissionPage[] {
   return paged === undefined ? [] : [...paged.listed, ...paged.earlier]
 }
@@ -52,14 +59,17 @@ export function listRemovals({ revoked, excluded }: Pick<AdmissionMetadata, 'rev
   return [...revoked, ...excluded.values()]
 }
 
-/** Whether the rules contain a removal, or one of the same peer that lasts longer. */
+/** Whether the admission rules contain this removal, or an exclusion of the same peer that lasts longer. */
 export function includesRemoval(rules: Pick<AdmissionMetadata, 'revoked' | 'excluded'>, removal: Removal): boolean {
   if (typeof removal === 'string') return rules.revoked.has(removal)
   const held = rules.excluded.get(removal.peer)
   return held !== undefined && (held.upToEpoch ?? Infinity) >= (removal.upToEpoch ?? Infinity)
 }
 
-/** The longer exclusion of a peer wins, because a command that cannot see a page may declare a revoked peer gone. */
+/**
+ * Adds removals to admission rules. If a peer is excluded twice, the longer exclusion wins. That can happen, because a command that cannot
+ * read a page may declare an already revoked peer gone.
+ */
 function withRemovals(model: AdmissionMetadata, removals: readonly Removal[]): AdmissionMetadata {
   const rules = { ...model, revoked: new Set(model.revoked), excluded: new Map(model.excluded) }
   for (const each of removals)
@@ -68,27 +78,31 @@ function withRemovals(model: AdmissionMetadata, removals: readonly Removal[]): A
   return rules
 }
 
-/** Follows a document's links through the available pages. */
+/**
+ * Follows an admission document's links through the available pages, and merges their removals into its rules. Also reports which linked
+ * pages are missing.
+ */
 export function joinPages(model: AdmissionMetadata, available: readonly AdmissionPage[]): PagedAdmission {
   const byHash = new Map(available.map(each => [each.hash, each]))
   const hashes = new Set(model.links?.slice(0, admissionPagesMax).map(each => each.hash))
-  // The limit keeps a thief of the admission keys from filling the memory.
+  // Limit the number of pages, so that an attacker with stolen admission keys cannot exhaust this peer's memory.
   for (const hash of hashes)
     for (const further of byHash.get(hash)?.pages ?? []) if (hashes.size < admissionPagesMax) hashes.add(further)
   const listed = [...hashes].flatMap(hash => byHash.get(hash) ?? [])
   const missing = [...hashes].filter(hash => !byHash.has(hash))
   const unlisted = missing.length === 0 ? [] : [...byHash.values()].filter(each => !hashes.has(each.hash))
   const earlier = unlisted.slice(0, 2 * admissionPagesMax)
-  // If no page has a revocation, the document alone says which peers are revoked.
+  // If the link says that no page has a revocation, the document lists all revocations itself. In that case, drop the revocations from earlier pages.
   const kept = earlier.flatMap(each => each.removals).filter(each => hasPagedRevocations(model) || !isRevocation(each))
   return { listed, missing, earlier, rules: withRemovals(model, [...listed.flatMap(each => each.removals), ...kept]) }
 }
 
-/** Carries the pages over to a state that may have another admission document. */
+/** Copies the known pages into the next trust state, whose admission document may have changed. */
 export function settlePages(before: TrustState, after: TrustState): TrustState {
   const [old, model] = [unpagedAdmission(before), unpagedAdmission(after)]
   if (old === model) return Object.freeze(after)
-  // A removal that has left the document may have moved to a new page. A page that only this peer has keeps it in force meanwhile.
+  // A removal that the new document omits may have moved to a page that has not arrived yet. Put such removals into a local page, so that
+  // they stay in force until then.
   const hasNewPages = model.links !== undefined && !isDeepStrictEqual(old.links, model.links)
   const moved = hasNewPages ? listRemovals(old).filter(each => !includesRemoval(model, each)) : []
   return withPages(after, createPages(moved))
@@ -99,7 +113,7 @@ function withPages(state: TrustState, more: readonly AdmissionPage[]): TrustStat
   return Object.freeze({ ...state, paged: model.links && joinPages(model, [...earlier, ...listed, ...more]) })
 }
 
-/** Accepts a page if the newest admission document leads to its hash. */
+/** Accepts a page only if the newest admission document links to its hash, directly or through another page. */
 export function judgePage(state: TrustState, bytes: Uint8Array, shape: JsonObject): Verdict<Judged> {
   const hash = hashOf(bytes)
   if (heldPages(state).some(each => each.hash === hash)) return ignore('Known', 'this page is here already')
@@ -110,13 +124,16 @@ export function judgePage(state: TrustState, bytes: Uint8Array, shape: JsonObjec
   return accept({ info: describePage(state, page.value), next: withPages(state, [page.value]) })
 }
 
-/** Identifies a page. It has the number of the admission document. */
+/** Returns the `DocumentInfo` of a page. A page has no number of its own, so it uses the number of the admission document. */
 export function describePage({ admission, lapsed }: TrustState, { hash }: AdmissionPage): Judged['info'] {
   const version = (admission ?? lapsed.admissions[0])?.version ?? 0
   return { role: 'admission-page', version, hash, as: 'trusted', expired: false }
 }
 
-/** Restores the earlier pages among stored documents. They cannot be verified any more, but they admit no peer. */
+/**
+ * Restores the pages of earlier admission documents from the peer's store. They can no longer be verified. Using them is still safe,
+ * because a page can only exclude peers and never admits one.
+ */
 export function restorePages(state: TrustState, documents: readonly Uint8Array[]): TrustState {
   if (missingPages(state).length === 0) return state
   const pages = documents.flatMap(bytes => {

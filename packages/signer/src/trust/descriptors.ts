@@ -22,7 +22,7 @@ export function judgeDescriptor(state: TrustState, bytes: Uint8Array, shape: Jso
   const parsed = parseDescriptorOrOutline(bytes)
   if (parsed.verdict !== 'accept') return judgeUnreadable(state, bytes, shape) ?? parsed
   const { network, version, previous, runtime, outlineOf } = parsed.value
-  // An unreadable descriptor is accepted only if it asks for a newer release.
+  // A descriptor that this release can read only in part is accepted only if it requires a newer release of Instar.
   if (outlineOf !== undefined && canRun(runtime, instarVersion))
     return judgeUnreadable(state, bytes, shape) ?? reject('NotADescriptor', 'the descriptor has an unknown form')
   if (network !== state.network) return reject('WrongNetwork', 'the descriptor belongs to another network')
@@ -37,7 +37,10 @@ export function judgeDescriptor(state: TrustState, bytes: Uint8Array, shape: Jso
   return accept({ info, next: keepDescriptor(state, held) })
 }
 
-/** A newer release can write descriptors that this release cannot read. They can also arrive before their targets document (§16). */
+/**
+ * Returns the verdict for a descriptor that this release cannot parse, or undefined if the bytes do not look like a descriptor. A newer
+ * release may have written it, and it may arrive before the targets document that lists it (§16).
+ */
 function judgeUnreadable(state: TrustState, bytes: Uint8Array, shape: JsonObject): Verdict<never> | undefined {
   const hash = sha256Hex(bytes)
   const named = state.named.run.find(each => each.hash === hash)

@@ -16,10 +16,10 @@ const head = z.strictObject({
   hash: digest
 })
 
-/** So many pages fill one response of a sync. */
+/** How many admission pages a peer requests at once. This many pages fill one sync response. */
 const askedPagesMax = 8
 
-/** Ignore unknown fields, because a later release may add some (§16). */
+/** The schema of a peer's summary of its trust documents. It ignores unknown fields, because a later release may add some (§16). */
 const headsSchema = z.object({
   format: z.literal(1),
   network: digest,
@@ -36,7 +36,10 @@ const headsSchema = z.object({
   descriptors: z.int().min(0).max(1_000_000),
   /** One hash over all documents that the peer keeps as evidence of mistakes and attacks. Absent if there are none. */
   evidence: digest.optional(),
-  /** The first pages of the admission document that the peer lacks. Absent if the document has no pages, and before Instar 0.5.0. */
+  /**
+   * The hashes of the first few admission pages that the peer lacks. Absent if the admission document has no pages, or if the peer runs a
+   * release before 0.5.0.
+   */
   missingPages: z.array(digest).max(askedPagesMax).optional()
 })
 
@@ -95,8 +98,8 @@ export function parseHeads(value: unknown): Verdict<Heads> {
 
 /**
  * Returns the documents that another peer lacks, according to the summary that it sent. They are in the order in which `trust` accepts
- * them: root chain, targets, halt, admission, evidence, snapshot, timestamp, pages, descriptors. The list can be long, so the caller sends it
- * in several answers.
+ * them: root chain, targets, halt, admission, evidence, snapshot, timestamp, pages, descriptors. The list can be long, so the caller sends
+ * it in several responses.
  */
 export function documentsMissingFrom(state: TrustState, heads: Heads, nowMs: number): readonly Uint8Array[] {
   if (heads.network !== state.network) return []
@@ -125,7 +128,7 @@ export function documentsMissingFrom(state: TrustState, heads: Heads, nowMs: num
     if (rotates || fresher || isAhead(each, heads.timestamp)) ahead.push(each)
   }
   const descriptors = trustedUpgrades(state).slice(heads.descriptors)
-  // Send pages only on request, because Instar 0.4.0 bans the sender of a page.
+  // Send admission pages only to a peer that requests them. A peer with Instar 0.4.0 does not know pages, and bans anyone who sends one.
   const pages = state.paged?.listed.filter(each => heads.missingPages?.includes(each.hash)) ?? []
   return [...[...ahead, ...pages].map(each => each.bytes), ...descriptors.map(each => each.descriptorBytes)]
 }
@@ -165,7 +168,10 @@ export function isBehind(state: TrustState, heads: Heads, nowMs: number): boolea
   )
 }
 
-/** Whether the other peer seems to have a page that this peer lacks. Without the first page, it cannot know which others it lacks. */
+/**
+ * Whether the other peer seems to have an admission page that this peer lacks. If the other peer lacks the first page, assume that it has
+ * none, because only that page lists the others.
+ */
 function hasMissingPage(state: TrustState, { admission, missingPages: theirs }: Heads): boolean {
   if (theirs === undefined || admission?.hash !== activeOf(state, 'admission')?.bodyHash) return false
   const { links = [] } = unpagedAdmission(state)

@@ -13,8 +13,8 @@ type NamedRegisters = Pick<TrustState, RegisterRole>
 /**
  * Picks the active snapshot and timestamps (§5).
  *
- * A snapshot is outdated ("dominated") if it lists a document that this peer has already replaced with a newer one. An outdated snapshot is
- * kept only so that its number is not reused. Any up-to-date snapshot replaces it.
+ * A snapshot is outdated if it lists a document that this peer has already replaced with a newer one. An outdated snapshot is kept only so
+ * that its number is not reused. Any up-to-date snapshot replaces it.
  */
 export function settleOnline(
   registers: NamedRegisters,

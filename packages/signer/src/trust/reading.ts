@@ -19,7 +19,10 @@ export interface TrustedUpgrade {
   readonly forked: boolean
 }
 
-/** Whether the network was created with `--private`. The first root says so, so it never changes. False while that root is unknown. */
+/**
+ * Whether the network was created with `--private`. The setting is part of the first root document, so it never changes. Returns false
+ * until that document has arrived.
+ */
 export function isPrivateNetwork({ roots }: TrustState): boolean {
   return roots[0]?.signed['instar'] === privateRoot
 }
@@ -79,7 +82,7 @@ export function freshUntilMs(state: TrustState): number {
   return lacksRevocations(state) ? 0 : coveredUntilMs(state)
 }
 
-/** Like {@link freshUntilMs}, but ignores missing pages. Peers compare this time to find the newer timestamp. */
+/** Like {@link freshUntilMs}, but ignores missing admission pages. Two peers compare this time to find out which of them has the newer timestamp. */
 export function coveredUntilMs(state: TrustState): number {
   const { roots, targets, snapshot, timestamp, halt, admission } = state
   const root = roots.at(-1)
@@ -148,7 +151,7 @@ export function decisionsOf({ named }: TrustState): ReadonlyMap<number, Decision
 
 /**
  * Returns the current admission rules (§5). Revocations stay in force even if a key rotation has invalidated the document that lists them.
- * The tokens and support members of such a document are not valid, because a thief of the old keys may have added them.
+ * The tokens and support members of such a document are not valid, because an attacker who stole the old keys may have added them.
  */
 export function admissionOf(state: TrustState): AdmissionMetadata {
   const { tokens, support } = emptyAdmission

@@ -21,7 +21,8 @@ export function judgeRoot(state: TrustState, document: Document): Verdict<TrustS
   }
   const own = readModel(document, readRootKeys)
   if (own.verdict !== 'accept') {
-    // Peers take `BadMetadata` for the work of a newer release, so a forger must not be able to cause it.
+    // Peers assume that `BadMetadata` means a document from a newer release. Check the signatures before returning it, so that a forged
+    // root cannot cause this verdict.
     const signed = before && final(verifyThreshold(document, 'root', before.model))
     return signed === undefined || signed.verdict === 'accept' ? own : signed
   }

@@ -31,7 +31,7 @@ export interface TrustState {
   readonly admission: Held<AdmissionMetadata> | undefined
   /** A conflicting admission document with the same number as `admission`, if any, kept as evidence. */
   readonly admissionEvidence: readonly Held<AdmissionMetadata>[]
-  /** The pages of the newest admission document, valid or lapsed. Undefined if that document has none. */
+  /** The pages of the newest admission document, even if a key rotation has invalidated that document. Undefined if it has no pages. */
   readonly paged: PagedAdmission | undefined
   readonly snapshot: Held<SnapshotMetadata> | undefined
   /** The timestamp document that refers to `snapshot`. */
@@ -65,14 +65,17 @@ export interface Lapsed {
   readonly admissions: readonly Held<AdmissionMetadata>[]
 }
 
-/** An admission document, joined with its pages (§5). */
+/** An admission document, merged with the pages that hold its overflowing revocations and gone members (§5). */
 export interface PagedAdmission {
   /** The document's pages that have arrived, in the order in which a peer accepts them. */
   readonly listed: readonly AdmissionPage[]
   readonly missing: readonly string[]
-  /** The pages of earlier documents. They stay in force while a page is missing, and are never sent. */
+  /**
+   * The pages of earlier admission documents. Their removals stay in force while a page of the newest document is missing. They are never
+   * sent to other peers.
+   */
   readonly earlier: readonly AdmissionPage[]
-  /** The content of the document and of all these pages. */
+  /** The admission rules of the document, merged with the removals from `listed` and `earlier`. */
   readonly rules: AdmissionMetadata
 }
 
@@ -152,7 +155,7 @@ export interface DocumentInfo {
   readonly expired: boolean
 }
 
-/** An accepted document, and the state that contains it. */
+/** A newly accepted document, and the trust state that results from adding it. */
 export interface Judged {
   readonly info: DocumentInfo
   readonly next: TrustState

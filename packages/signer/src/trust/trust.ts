@@ -11,7 +11,7 @@ import { judgeRoot } from './root-chain.js'
 import { delegatorOf, evidenceOf, heldDocuments } from './settle.js'
 import type { DocumentInfo, TrustFact, TrustState, Judged } from './state.js'
 
-/** The verdict on one document, and the trust state after it. */
+/** The verdict on one trust document, and the resulting trust state. */
 export interface TrustResult {
   readonly verdict: Verdict<DocumentInfo>
   readonly state: TrustState

@@ -36,9 +36,9 @@ const entriesAtOnce = 512
 type Entry = readonly [key: ByteKey, value: Buffer]
 
 /**
- * Builds the state of a new version while the old version serves calls (§8). The author's function converts one entry after the other:
+ * Builds the state of a new version while the old version serves calls (§8). The author's function converts the entries one by one:
  *
- * - First, the build converts every entry once. It reads them ahead in parts, and converts them in short slices between commands.
+ * - First, the build converts every entry once. It reads ahead in chunks, and converts them in short time slices between commands.
  * - Commands change some of these entries in the meantime. The build converts them again, round after round.
  * - When only a few changed entries are left, it converts them while commands wait.
  *
@@ -51,12 +51,12 @@ export class BackgroundBuild {
   readonly #dirty = new Set<ByteKey>()
   /** How far the first round has converted the entries. */
   readonly #cursor: Cursor
-  /** How far the first round has read the entries. A change up to this point makes an entry dirty. */
+  /** How far the first round has read the entries. An entry that changes after it was read is marked dirty. */
   readonly #fetched: Cursor
-  /** While the first round reads a part: the changed keys whose new values that read may miss. */
+  /** Set while the first round reads a chunk. It lists the changed keys whose new values that read may miss. */
   #missed: ByteKey[] | undefined
   readonly #pace: Pace
-  /** How many times as long as a slice the pause after it may be. */
+  /** The maximum pause after a time slice, as a multiple of the slice's duration. */
   #factorMax = restFactor
   readonly #hurrying = new AbortController()
   readonly #gauge: BuildGauge
@@ -78,7 +78,7 @@ export class BackgroundBuild {
     const assertOpen = (): void => {
       if (this.#over !== undefined) throw this.#over
     }
-    // These writes are not synced, because commands would have to wait for that. `catchUp` syncs them together at its end.
+    // Do not fsync these writes, because commands would have to wait for it. `catchUp` syncs them all when it ends.
     this.#built = new BuildAccess(store.db, assertOpen, layer => store.aside(() => writeLayer(store.db, layer)))
     this.#run = new MappingRun({ stateMapping, read: key => this.#read(key), built: this.#built })
     for (const [key, value] of stateMapping.initial.entries) this.#built.gather(key, value)
@@ -97,12 +97,13 @@ export class BackgroundBuild {
       const done = new AbortController()
       if (isFirst) void holdFiles(store.db, done.signal)
       await this.#runRounds().finally(() => done.abort())
-      // A power cut must not keep the record that completes the state and lose its entries. Commands do not wait for this sync.
+      // Sync the entries now. Otherwise a power cut could lose them, but keep the later record that marks the state as complete. Commands
+      // do not wait for this sync.
       await store.aside(() => syncLogs(store.db))
     })
   }
 
-  /** Makes the build run without pauses from now on, because calls wait for it. */
+  /** Makes the build run without pauses from now on. Use it when calls are waiting for the build. */
   hurry(): void {
     this.#hurrying.abort()
   }
@@ -135,7 +136,7 @@ export class BackgroundBuild {
       for (let at = 0; at < keys.length;)
         at = await this.#slice(until => Promise.resolve(this.#retract(keys, at, until)))
       for (let at = 0; at < keys.length;) at = await this.#slice(until => this.#again(keys, at, until, false))
-      // Commands change entries almost as fast as the build converts them. The build catches up only if its pauses get shorter.
+      // Commands change entries almost as fast as the build converts them, so shorten the build's pauses to let it catch up.
       if (this.#dirty.size > keys.length / 2) this.#factorMax /= 2
     }
   }
@@ -174,8 +175,8 @@ export class BackgroundBuild {
   }
 
   /**
-   * Reads the next part of a source state, and converts it. Commands run during the read and between the slices. An entry that they change
-   * is left to a later round, so the author's function never gets an outdated value.
+   * Reads the next chunk of a source state, and converts it. Commands run during the read and between the time slices. An entry that a
+   * command changes is left to a later round, so the author's function never gets an outdated value.
    */
   async #convertNextPart(source: ByteKey): Promise<void> {
     const { part, isLast } = await this.#readNextPart(source)
@@ -185,7 +186,7 @@ export class BackgroundBuild {
     if (isLast) this.#cursor.next()
   }
 
-  /** After the last part of a source state, the entries that are added to that state count as changed. */
+  /** Reads the next chunk of a source state. After its last chunk, any entry added to that state is treated as a changed entry. */
   async #readNextPart(source: ByteKey): Promise<{ part: readonly Entry[]; isLast: boolean }> {
     const { store } = this.#init
     const { last } = this.#fetched
@@ -195,7 +196,7 @@ export class BackgroundBuild {
     const { part, isLast } = await this.#pace.onDisk(() =>
       closing(storedEntries(store.db, range), async entries => ({
         part: await entries.next(entriesAtOnce),
-        // The same iterator must find the end. While commands append entries, a new iterator would always find some more.
+        // Check for the end with the same iterator. While commands append entries, a new iterator would always find more.
         isLast: (await entries.next(1)).length === 0
       }))
     )
@@ -278,7 +279,7 @@ export class BackgroundBuild {
       return this.#inTime(work(begunMs + limits.buildSliceMs))
     })
     const tookMs = performance.now() - begunMs
-    // Let the calls that have arrived during the slice go first.
+    // Yield to the event loop, so that calls that arrived during the time slice run first.
     await nextTurn()
     await this.#pace.onDisk(() => this.#built.flush())
     const gauged = await this.#gauge.look(this.#cursor)

@@ -74,6 +74,7 @@ export class OldAccess implements Access {
   }
 }
 
+/** Lets a transform read and write the new state that it builds. Writes are buffered, and flushed in batches. */
 export class BuildAccess implements Access {
   readonly #db: Database
   readonly #assertOpen: () => void
@@ -104,7 +105,7 @@ export class BuildAccess implements Access {
     return this.isFull ? this.flush() : undefined
   }
 
-  /** Adds a write without flushing. The caller must flush. */
+  /** Buffers a write without flushing. The caller must flush. */
   gather(key: ByteKey, value: Buffer | null): void {
     this.#assertOpen()
     this.#gathered.entries.set(key, value)

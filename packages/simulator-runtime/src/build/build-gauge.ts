@@ -7,7 +7,7 @@ import type { BuildState } from '../host-types.js'
 
 const lookEveryMs = 250
 
-/** Estimates the progress of a build from sizes on the disk, because the total number of entries is unknown. */
+/** Estimates the progress of a state conversion from sizes on disk, because the total number of entries is unknown. */
 export class BuildGauge {
   readonly #db: Database
   readonly #sources: readonly ByteKey[]

@@ -80,7 +80,10 @@ export class MappingRun {
     this.#note(`k!${key}`, Buffer.from('[]'))
   }
 
-  /** Yields the keys below `source` for which the conversion wrote nothing, and which no other conversion read. Flush the build first. */
+  /**
+   * Yields the dropped entries under the prefix `source`: those whose conversion wrote nothing, and which no other entry's conversion read.
+   * Flush the build first.
+   */
   async *listDropped(db: Database, source: ByteKey): AsyncGenerator<ByteKey> {
     const { stateMapping } = this.#init
     const notes = `${stateMapping.notes}k!`
@@ -90,7 +93,8 @@ export class MappingRun {
         const key = noteKey.slice(notes.length)
         const readers = this.readersOf(key)
         if (listsWrites(note) || readers.size > (readers.has(key) ? 1 : 0)) continue
-        // The reads of the related entry are not tracked, so its writes stand for both entries.
+        // The conversion of the related entry (`usuallyReadBy`) may have read this entry without tracking. So this entry is not dropped if
+        // that conversion wrote anything.
         const related = stateMapping.sources.length > 1 ? stateMapping.usuallyReadBy(key) : undefined
         if (related === undefined || !listsWrites(db.getSync(toBytes(notes + related)))) yield key
       }

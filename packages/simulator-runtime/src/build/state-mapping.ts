@@ -41,7 +41,7 @@ export interface BuildPrefixes {
   readonly notes: ByteKey
 }
 
-/** Builds the state of a twin (a simulation object with a complete state of its own) from the previous version's state. */
+/** Returns the mapping that builds the state of a twin (a simulation object with a complete state of its own) from the previous version's state. */
 export function twinMapping(map: Mapping, prefixes: BuildPrefixes, initial: Layer): StateMapping {
   return {
     ...homes(prefixes),
@@ -57,7 +57,7 @@ export function twinMapping(map: Mapping, prefixes: BuildPrefixes, initial: Laye
   }
 }
 
-/** Rebuilds the old object's state for a rollback. Reads the states of the new object and the past simulation object. */
+/** Returns the mapping that rebuilds the old object's state for a rollback. It reads the states of the new object and the past simulation object. */
 export function reverseMapping(
   { entries, pastEntries }: ReverseEntries,
   prefixes: BuildPrefixes & { readonly past: ByteKey; readonly aside: ByteKey },
@@ -93,8 +93,8 @@ function moved(key: ByteKey, from: ByteKey, to: ByteKey): ByteKey | undefined {
 }
 
 /**
- * Converts the stored entries one by one. The sources are the states of the old object and its simulation object. The targets are the
- * states of the new object and its simulation object.
+ * Returns the mapping that converts the stored entries one by one for an upgrade. The sources are the states of the old object and its
+ * simulation object. The targets are the states of the new object and its simulation object.
  */
 export async function stepMapping(
   db: Database,
@@ -133,7 +133,7 @@ export async function stepMapping(
   }
 }
 
-/** One entry of a state, as the author's conversion function gets it. It is decoded only when it is used. */
+/** One entry of a state, in the form that is passed to the author's conversion function. It is decoded only when it is used. */
 export class EntryOfState implements MappedEntry {
   readonly sublevel: readonly string[]
   readonly #key: ByteKey

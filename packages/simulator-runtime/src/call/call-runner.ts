@@ -25,7 +25,7 @@ export class CallRunner {
     this.#byKind = { query: queries, command: commands, flow: flows }
   }
 
-  /** The number of commands and queries since the start. */
+  /** The number of commands and queries that this host has started. */
   get begun(): number {
     return this.#byKind.command.begun + this.#byKind.query.begun
   }
@@ -38,7 +38,7 @@ export class CallRunner {
     try {
       if (isTimerCaller(request.caller)) return await this.#runTimer(serving, facade, method, request)
       const answer = await this.#byKind[method.kind].run(serving, facade, method, request)
-      // Only the author's bundle can encode a message for a gRPC caller.
+      // Encode the response for a gRPC caller here in the host, because only the author's bundle has the encoder.
       const side = request.http && method.grpc?.response
       return side === undefined ? answer : encodeValue(side.encode(decodeValue(answer)))
     } catch (error) {
@@ -47,7 +47,7 @@ export class CallRunner {
     }
   }
 
-  /** See `Flows.cutTimers`. */
+  /** Aborts the flows that timers have started, so that they do not delay a switch. */
   cutTimerFlows(): void {
     this.#byKind.flow.cutTimers()
   }
@@ -88,7 +88,7 @@ export class CallRunner {
     }
   }
 
-  /** The request of a timer contains the timer's name in place of the arguments. */
+  /** Runs the method of a timer that is due. The request contains the timer's name instead of arguments. */
   #runTimer(serving: Serving, facade: Facade, method: FacadeMethod, request: CallRequest): Promise<Uint8Array> {
     if (method.kind === 'query')
       throw new CallError('UnknownMethod', { message: `${nameOf(facade)} has no command or flow ${method.name}` })
@@ -104,8 +104,9 @@ export class CallRunner {
 }
 
 /**
- * Defends against cross-site request forgery. Each version counts, because a call reaches the others through delegates and shadows. The
- * host decides this, because a call that waits during a switch can reach other code than the peer has seen.
+ * Refuses a call from a foreign web page if any version reads HTTP headers, to prevent cross-site request forgery. All versions are
+ * checked, because a call reaches them through delegates and shadow methods. The host makes this check, not the peer, because a call queued
+ * during a switch can reach newer code than the peer saw.
  */
 function assertUsesNoHeaders({ simulations: { code } }: Serving): void {
   if ([code.object, ...code.past, ...code.future].some(each => each.usesHeaders === true))

@@ -13,13 +13,13 @@ import { currentFacade, withdrawn } from './dispatch.js'
 import type { RequestInit } from './requests.js'
 import { Scope } from './scope.js'
 
-/** Everything that a command stores in its one batch. */
+/** Everything that one command stores, in a single atomic write. */
 export interface Changes {
   readonly outcome: Outcome
   readonly layer: Layer
   readonly sends: StagedSends | undefined
   readonly timers: StagedTimers | undefined
-  /** The simulation objects that go out of service. */
+  /** The failed simulation objects that this write takes out of service. */
   readonly failures: readonly SimulationFailure[]
 }
 
@@ -28,20 +28,20 @@ export type NextStep =
   | { readonly step: 'commit'; readonly changes: Changes }
   /** A simulation object has failed in the middle of the call, so the method must run again without it (§7). */
   | { readonly step: 'rerun'; readonly failures: readonly SimulationFailure[] }
-  /** Nothing is stored, so that the caller can repeat the command. The failed simulation objects stay in service. */
+  /** The error is returned and nothing is stored, so the caller can retry the command. The failed simulation objects stay in service. */
   | { readonly step: 'handBack'; readonly error: CallError; readonly failures: readonly SimulationFailure[] }
 
-/** Returns the changes of a command that has failed. None of its writes, calls and timers remain. */
+/** Returns the changes to store for a failed command: only its error. Its writes, outgoing calls and timers are discarded. */
 export function onlyError(error: CallError, failures: readonly SimulationFailure[] = []): Changes {
   return { outcome: error, layer: new Layer(), sends: undefined, timers: undefined, failures }
 }
 
-/** Returns the same error, but says that the call may have had an effect. */
+/** Returns a copy of the error with `executed: 'unknown'`, which means that the call may have had an effect. */
 export function withUnknownEffect({ code, detail }: CallError): CallError {
   return new CallError(code, { ...detail, executed: 'unknown' })
 }
 
-/** One run of a command's method, in all versions that take part. Its writes stay in memory. */
+/** One execution of a command's method, including its mirroring to other versions. Its writes are only buffered in memory. */
 export class CommandAttempt {
   readonly #init: RequestInit
   readonly #earlierFailures: readonly SimulationFailure[]
@@ -56,7 +56,7 @@ export class CommandAttempt {
     this.#scope = new Scope(init.scope, { kind: 'command', access: this.#access, outbox: init.serving.outbox })
   }
 
-  /** Runs the method, and returns its encoded answer or its error. Never rejects. */
+  /** Runs the method, and returns its encoded result or its error. Never rejects. */
   async run(): Promise<Outcome> {
     const { args, method: asked } = this.#init
     const scope = this.#scope
@@ -68,7 +68,7 @@ export class CommandAttempt {
       // The peer may have upgraded while the command was queued. If so, a simulation object now serves the version and may refuse this
       // method.
       if (method.disallowed !== undefined) throw disallowed(facade, method.name, method.disallowed)
-      // Encode the answer before the command is mirrored to other versions, so that their code cannot change the answer (P2).
+      // Encode the result before the command is mirrored to other versions, so that their code cannot change the result (P2).
       let answer: Uint8Array | undefined
       const encode = async (value: unknown): Promise<Uint8Array> =>
         (answer = encodeAnswer(facade, method, await validAnswer(facade, method, value)))
@@ -89,7 +89,7 @@ export class CommandAttempt {
     }
   }
 
-  /** Decides how the command goes on after `run` has returned this outcome. */
+  /** Decides whether the command commits, runs again or returns an error, given the outcome of `run`. */
   nextStep(outcome: Outcome): NextStep {
     const { sends, timers, touchedFiles, failures: newFailures } = this.#scope
     const failures = [...this.#earlierFailures, ...newFailures]
@@ -97,18 +97,18 @@ export class CommandAttempt {
     const wasInterrupted = newFailures.some(each => each.needsRerun)
     const hasFailed = outcome instanceof CallError
 
-    // A second run would change the files twice.
+    // Do not rerun a command that has changed files, because a second run would change them twice.
     if (wasInterrupted && staying.length === 0 && !touchedFiles) return { step: 'rerun', failures }
     if (hasFailed && this.#isTemporary(outcome)) return { step: 'handBack', error: outcome, failures: [] }
     if (staying[0] !== undefined && (wasInterrupted || !hasFailed))
       return { step: 'handBack', error: this.#init.serving.simulations.toRefusal(staying[0]), failures: staying }
     if (!hasFailed) return { step: 'commit', changes: { outcome, layer: this.#access.layer, sends, timers, failures } }
-    // A failed command leaves no change to mirror, so only the simulation objects that have interrupted it go out of service.
+    // A failed command has no change to mirror, so take out of service only the simulation objects whose failure interrupted the command.
     const interrupting = failures.filter(each => each.needsRerun)
     return { step: 'commit', changes: onlyError(outcome, interrupting) }
   }
 
-  /** Makes every later use of `ctx` throw. */
+  /** Ends the attempt. Any later use of the method's `ctx` throws. */
   end(why: string): void {
     this.#scope.end(why)
   }
@@ -129,11 +129,15 @@ export class CommandAttempt {
   #toError(thrown: unknown, facade: Facade): CallError {
     const error = toCallError(thrown, facade, this.#init.method.name)
     if (!this.#scope.touchedFiles || this.#scope.isOutboxFull(error)) return error
-    // Changes to files cannot be undone, so the error must not say that the call has not run. `Failed` is the object's own answer.
+    // Changes to files cannot be undone, so the error must not say that the call has not run. `Failed` stays unchanged, because the object
+    // has thrown it deliberately.
     return error.code === 'Failed' ? error : withUnknownEffect(error)
   }
 
-  /** Whether the error comes from a full outbox, or from a program that does not answer now. The code is not at fault then. */
+  /**
+   * Whether the error comes from a full outbox, or from a program that is temporarily unavailable. In both cases, the author's code is not
+   * at fault.
+   */
   #isTemporary(error: CallError): boolean {
     return this.#scope.isOutboxFull(error) || (this.#scope.touchedFiles && error.code === 'Upgrading')
   }

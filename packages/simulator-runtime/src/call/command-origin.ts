@@ -10,17 +10,20 @@ import { timerGone } from '../timers/timers.js'
 import type { Serving } from './requests.js'
 
 /**
- * Where a command comes from. The origin keeps the records that prevent a second run. A command calls these methods from top to bottom,
- * and an origin has only those that it needs.
+ * The source of a command: a plain caller, a session or a timer. The origin writes the records that prevent the command from running twice.
+ * A command calls these hooks in the order listed, and each origin implements only those that it needs.
  */
 export interface Origin {
-  /** Gets the future answer when the command enters the queue. */
+  /** Called with the promise of the command's result when the command enters the queue. */
   queued?(answer: Promise<Uint8Array>): void
-  /** Returns an error if the command is no longer wanted when it leaves the queue. */
+  /** Called when the command leaves the queue. Returns an error if the command should no longer run, such as after its caller has stopped waiting. */
   refusal?(): CallError | undefined
-  /** Adds a record that the command has begun. Only a program needs it. */
+  /** Adds a record that the command has begun. It is called only if the object is a program. */
   recordBegin?(layer: Layer): void
-  /** Adds a record of the outcome to the command's batch. Returns the calls to send, without those that an undone run has sent. */
+  /**
+   * Adds a record of the outcome to the command's batch. Returns the outgoing calls to queue, except those already sent by an earlier run
+   * whose writes were undone.
+   */
   recordOutcome?(layer: Layer, outcome: Outcome, sends: readonly Send[]): readonly Send[]
   /** Runs when the outcome is stored. */
   stored?(): void
@@ -28,7 +31,10 @@ export interface Origin {
   dropped?(): void
 }
 
-/** A caller without a session, such as a flow. It cannot fetch the answer later, so its command begins only while it waits. */
+/**
+ * The origin of a command without a session, such as a step of a flow. The caller cannot fetch the result later, so the command begins only
+ * if the caller is still waiting.
+ */
 export class FromCaller implements Origin {
   readonly #signal: CallRequest['signal']
 
@@ -42,7 +48,7 @@ export class FromCaller implements Origin {
   }
 }
 
-/** A caller with a session. A repeat of the command gets the stored outcome (§12). */
+/** The origin of a command in a session. A retry of the command gets the stored outcome (§12). */
 export class FromSession implements Origin {
   readonly #serving: Serving
   readonly #permit: Permit
@@ -74,7 +80,7 @@ export class FromSession implements Origin {
   }
 }
 
-/** A due timer, whose caller is the peer. The peer retries the command until the timer is marked as finished. */
+/** The origin of a command that a due timer has triggered. The peer retries the command until the timer is marked as finished. */
 export class FromTimer extends FromCaller implements Origin {
   readonly #timers: Serving['timers']
   readonly #timer: Timer

@@ -10,15 +10,16 @@ import type { Origin } from './command-origin.js'
 import { currentFacade } from './dispatch.js'
 import type { RequestInit } from './requests.js'
 
-// A command takes these steps, which stand below in the same order:
+// A command goes through these steps, which appear below in the same order:
 //
-// 1. It waits until all earlier commands have run, and starts if its origin still wants it.
+// 1. It waits until all earlier commands have run, and starts unless its origin has cancelled it.
 // 2. If the object is a program, it records that it has begun.
 // 3. It runs the method, whose writes stay in memory (command-attempt.ts).
 // 4. It commits the writes and the outcome in one batch. The next command can start.
-// 5. It answers when the batch is stored.
+// 5. It responds when the batch is stored.
 //
-// Before step 4, `cut` and `overrun` can end the command from outside. Sessions and timers keep their records in command-origin.ts.
+// Before step 4, an abort or a timeout can end the command from outside. The records of sessions and timers are written in
+// command-origin.ts.
 
 interface CommandInit extends RequestInit {
   readonly origin: Origin
@@ -29,10 +30,10 @@ interface CommandInit extends RequestInit {
 /** How long the next command waits for a command that has overrun its deadline, and may still be changing a program's files. */
 const filesGraceMs = 5000
 
-/** One command, from the queue to its answer. */
+/** The execution of one command, from entering the queue to returning its result. */
 export class Command implements LaneJob {
   readonly #settle = Promise.withResolvers<Uint8Array>()
-  /** Settles when the answer is stored with the durability that the class requires. */
+  /** Settles when the result is stored with the durability that the class requires. */
   readonly answer = this.#settle.promise
   readonly #init: CommandInit
   #state: 'waiting' | 'running' | 'ended' = 'waiting'
@@ -47,7 +48,7 @@ export class Command implements LaneJob {
     init.origin.queued?.(this.answer)
   }
 
-  /** Step 1. Resolves when the next command can start. */
+  /** Step 1: starts the command unless its origin has cancelled it. Resolves when the next command can start. */
   async start(): Promise<void> {
     const refusal = this.#init.origin.refusal?.()
     if (refusal !== undefined) this.cut(refusal)
@@ -62,7 +63,10 @@ export class Command implements LaneJob {
     limit?.cancel()
   }
 
-  /** Step 2. After a crash or a power loss, the record prevents a second run, which would change the files twice (§8). */
+  /**
+   * Step 2: stores a record that a program's command has begun. After a crash or a power loss, the record prevents a second run, which
+   * would change the files twice (§8).
+   */
   async #recordBegin(): Promise<void> {
     const { origin, serving } = this.#init
     if (origin.recordBegin === undefined) return
@@ -72,7 +76,10 @@ export class Command implements LaneJob {
       this.cut(upgrading('the state cannot be written, so the command cannot begin'))
   }
 
-  /** Step 3. The reruns come to an end, because each leaves out at least one more simulation object. */
+  /**
+   * Step 3: runs the method, and reruns it if a simulation object fails. The reruns terminate, because each excludes at least one more
+   * simulation object.
+   */
   async #run(failures: readonly SimulationFailure[] = []): Promise<void> {
     if (this.#hasEnded()) return
     const attempt = (this.#attempt = new CommandAttempt(this.#init, failures))
@@ -92,7 +99,7 @@ export class Command implements LaneJob {
     }
   }
 
-  /** Step 4. */
+  /** Step 4: commits the writes and the outcome in one batch. */
   #commit({ outcome, layer, sends, timers, failures }: Changes): void {
     this.#state = 'ended'
     const { serving, origin, facade } = this.#init
@@ -101,7 +108,7 @@ export class Command implements LaneJob {
     if (!(outcome instanceof CallError)) simulations.noteCommand(facade.revision, layer)
     const staged = sends?.take(layer) ?? []
     const unsent = origin.recordOutcome?.(layer, outcome, staged) ?? staged
-    // The origin's record comes first, because the command of a timer may set the same timer again.
+    // Write the timers after the origin's record, because a timer's command may set the same timer again, and the record would undo that.
     for (const [name, timer] of timers?.take(layer) ?? []) serving.timers.put(layer, name, timer)
     const queued = unsent.length === 0 ? [] : outbox.add(unsent, layer)
     store.commit(
@@ -119,14 +126,17 @@ export class Command implements LaneJob {
     )
   }
 
-  /** Step 5. */
+  /** Step 5: returns the outcome to the caller. */
   #answer(outcome: Outcome): void {
     this.#init.onSettled()
     if (outcome instanceof CallError) this.#settle.reject(outcome)
     else this.#settle.resolve(outcome)
   }
 
-  /** Ends the command without storing anything, so that the caller can repeat it. Returns false if it is too late for that. */
+  /**
+   * Ends the command without storing anything, so that the caller can retry it. Returns false if the command has already ended or is being
+   * committed.
+   */
   cut(error: CallError): boolean {
     if (this.#hasEnded()) return false
     const answer = this.#mayHaveChangedFiles ? withUnknownEffect(error) : error
@@ -167,7 +177,7 @@ export class Command implements LaneJob {
     return this.#state === 'ended'
   }
 
-  /** Changes to files cannot be undone (§8). */
+  /** Whether the command is running in a program, whose changes to files cannot be undone (§8). */
   get #mayHaveChangedFiles(): boolean {
     return this.#state === 'running' && this.#isProgram
   }

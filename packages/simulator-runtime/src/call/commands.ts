@@ -9,7 +9,7 @@ import { Command } from './command.js'
 import { argumentsOf, type Arguments } from './dispatch.js'
 import { deduplicateRequest, type Requests, type Serving } from './requests.js'
 
-/** Admits and queues the commands of a host. If a caller repeats a command in a session, it gets the stored answer of the first run (§12). */
+/** Validates and queues the commands of a host. If a caller retries a command in a session, it gets the stored result of the first run (§12). */
 export class Commands {
   readonly #requests: Requests
   readonly #lane: Lane
@@ -22,10 +22,10 @@ export class Commands {
     this.#lane = lane
   }
 
-  /** @throws CallError */
+  /** Queues a command, and resolves with its encoded result. @throws CallError */
   async run(serving: Serving, facade: Facade, method: FacadeMethod, request: CallRequest): Promise<Uint8Array> {
     const remainingMs = this.#requests.remainingMs(request)
-    // Look for a stored answer before checking the queue limit, so that a retry gets its answer even when the queue is full.
+    // Look for a stored result before checking the queue limit, so that a retry gets its result even when the queue is full.
     const permit = deduplicateRequest(serving.sessions, this.#requests.deadlines, method, request, remainingMs)
     if (permit instanceof Promise) return permit
     try {
@@ -70,7 +70,7 @@ export class Commands {
     remainingMs: number,
     origin: Origin
   ): Promise<Uint8Array> {
-    // Without a session, refuse an invalid command immediately. The refusal is not stored, so the command need not wait in the queue.
+    // Without a session, refuse an invalid command immediately. The error is not stored, so the command need not wait in the queue.
     const args = admit(facade, method, request, origin instanceof FromSession)
     const id = this.begun++
     const command = new Command({

@@ -25,7 +25,10 @@ export interface RequestScope extends DelegateCalls, ProgramContext {
   readonly now: number
   readonly randomStream: RandomStream
   readonly isShadow: boolean
-  /** True in the shadow of a twin. It repeats a command that has already queued its calls and set its timers. */
+  /**
+   * True while a twin mirrors a command of another version. The original command has already queued its calls and set its timers, so the
+   * twin must not do so again.
+   */
   readonly isTwinShadow: boolean
   config(facade: Facade): unknown
   timersFor(facade: Facade): StagedTimers
@@ -34,7 +37,7 @@ export interface RequestScope extends DelegateCalls, ProgramContext {
   readonly externalCalls: Pick<ExternalCalls, 'peerStub' | 'sendStub' | 'selfStub'>
 }
 
-/** The object `ctx` that the code of a class gets. Its parts are created on first use, because some are expensive. */
+/** The `ctx` object that is passed to the methods of a class. Its parts are created on first use, because some are expensive. */
 export class FacadeContext implements SimulationContext<Contract>, ProgramContext {
   readonly #scope: RequestScope
   readonly #facade: Facade
@@ -153,7 +156,7 @@ export class Moment {
     return (this.#now ??= this.#clock())
   }
 
-  /** Returns the request's random stream from this byte on. */
+  /** Creates the request's stream of random bytes, starting at byte `offset`. */
   createStream(offset = 0): RandomStream {
     return new RandomStream((this.#seed ??= this.#createSeed()), offset)
   }

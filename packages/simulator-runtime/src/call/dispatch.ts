@@ -77,13 +77,13 @@ export function withdrawn(chain: Chain, { revision, version }: { revision: numbe
   const found = chain.withdrawn.get(revision)
   if (found === undefined) {
     const message = `version ${version} is not served by this host`
-    // The peer may have held this call during a rollback. A newer version can return, so a queued call must not be refused for good.
+    // The peer may have queued this call during a rollback. The newer version can be introduced again, so return a retryable error.
     const isNewer = revision > Math.max(...chain.facades.keys())
     return isNewer
       ? new CallError('NotYet', { message, retryAfterMs: 250 })
       : new CallError('UnknownVersion', { message })
   }
-  // The cause quotes an error that another caller's call has produced, so it stays at this peer.
+  // Do not send the real cause to the caller, because it quotes an error from another caller's call.
   const reason = 'its simulation object failed'
   const message = `version ${version} is not served any more: ${reason}`
   return found.role === 'past'
@@ -108,7 +108,7 @@ export function argumentsOf(facade: Facade, method: FacadeMethod, request: CallR
     throw error
   }
   if (!Array.isArray(args)) throw invalid('the arguments must be an array')
-  // Some validators overflow the stack when they collect the flaws of a huge input. That is the caller's fault.
+  // Some validators overflow the stack when they collect the validation errors of a huge input. That is the caller's fault.
   const overflowToInvalid = (error: unknown): unknown =>
     error instanceof RangeError && error.message.includes('call stack')
       ? invalid('the arguments are too large or too deep to check')

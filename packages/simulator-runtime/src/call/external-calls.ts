@@ -114,7 +114,7 @@ export class ExternalCalls {
       try {
         this.#send(call)
       } catch (thrown) {
-        // The outbox counts only the calls that it has accepted.
+        // Count the failed call here, because the outbox counts only the calls that it has accepted.
         this.#count(call, countedOutcome(thrown))
         throw thrown
       }
@@ -139,7 +139,7 @@ export class ExternalCalls {
     return this.#begun(this.#step(steps, () => facade, method, args))
   }
 
-  /** A flow or a query need not await its call. In a command the call is a mistake, which must not go unnoticed. */
+  /** Lets a flow or a query leave its call unawaited. A command must not make such a call at all, so there the rejection is not suppressed. */
   #begun(call: Promise<unknown>): Promise<unknown> {
     const { kind, steps } = this.#init
     if (steps !== undefined) return ignorable(steps.calls.add(call))
@@ -196,7 +196,7 @@ export class ExternalCalls {
     this.#sends.stage(access as CommandAccess, call.facade.prefix, send)
   }
 
-  /** Counts a call for the health of its version, before the author's code can catch its error (§15). */
+  /** Records a call's outcome in the health statistics of its version, before the author's code can catch the error (§15). */
   #count({ facade, peer, name }: PeerCall, outcome: EndedCall['outcome'] | undefined): void {
     if (outcome !== undefined) this.#init.onCallEnded?.({ version: facade.version, peer, method: name, outcome })
   }

@@ -18,15 +18,15 @@ import { Scope } from './scope.js'
 import type { Outcome } from '../sessions/session-records.js'
 import type { Permit } from '../sessions/sessions.js'
 
-/** What runs the steps of flows. */
+/** The runners for the commands and queries that are a flow's steps. */
 interface StepRunners {
   readonly commands: Commands
   readonly queries: Queries
-  /** Gets the error of each step, because the flow may never look at it. */
+  /** Called with the error of each failed step, because the flow may never await that step. */
   readonly onError: (error: unknown, facade: Facade, method: FacadeMethod) => void
 }
 
-/** Runs all flows of a host. A flow is a method with several steps. Each step runs like a call from another program. */
+/** Runs all flows of a host. A flow is a method with several steps. Each step runs as a separate request, like a call from a client. */
 export class Flows {
   readonly #requests: Requests
   readonly #own: StepRunners
@@ -43,7 +43,7 @@ export class Flows {
     return this.#underWay.size
   }
 
-  /** @throws CallError */
+  /** Runs a flow, and resolves with its encoded result. @throws CallError */
   async run(serving: Serving, facade: Facade, method: FacadeMethod, request: CallRequest): Promise<Uint8Array> {
     const { limits, deadlines } = this.#requests
     const remainingMs = this.#requests.remainingMs(request)
@@ -63,8 +63,7 @@ export class Flows {
     const flow = new Flow({ serving, facade, method, args, permit, scope, steps, lateCalls: this.#lateCalls })
     this.#underWay.add(flow)
     const abandon = (): void => {
-      // Abort the flow only if it has no session. A flow with a session keeps running, because the caller can still fetch its answer by
-      // retrying.
+      // Abort the flow only if it has no session. A flow with a session keeps running, because the caller can still fetch its result by retrying.
       if (permit === undefined) flow.cut(executed => deadlineExceeded('the caller stopped waiting', executed))
     }
     const deadline = deadlines.add(remainingMs, () => {
@@ -97,9 +96,13 @@ export class Flows {
     return answer
   }
 
-  /** Ends the flows of timers for a switch. They can run for minutes, and the peer starts them again, so no caller should wait for them. */
+  /**
+   * Aborts the flows that timers have started, so that they do not delay a switch. They can run for minutes, and the peer restarts them
+   * afterwards.
+   */
   cutTimers(): void {
-    // With `unknown`, the peer does not send the same call to the next host. The retry then goes to the version that runs by then.
+    // Report the outcome as `unknown`, so that the peer does not resend the same call to the next host. The timer's retry then goes to the
+    // version that is running by then.
     for (const each of this.#underWay) if (each.isTimer) each.cut(() => upgrading('the peer switches', 'unknown'))
   }
 
@@ -125,7 +128,7 @@ export class Flows {
   ): Omit<FlowSteps, 'begin'> {
     const { commands, queries, onError } = this.#own
     const { version, caller, hops = 0, trail = '', traceparent } = flow
-    // A program gets the caller's headers only with a call that a translator passes on.
+    // Do not pass the caller's headers to the steps of a program. A program gets them only with a call that a translator forwards.
     const http = serving.simulations.code.object.isProgram ? undefined : flow.http
     const headers = new StagedHeaders()
     return {
@@ -170,7 +173,7 @@ export class Flows {
 }
 
 function scopeOfFlow(scope: RequestInit['scope'], calls: OpenCalls): RequestInit['scope'] {
-  // A timer's flow has much time, but one peer that is down must not use all of it up.
+  // A timer's flow has a long deadline, so limit each outgoing call. Otherwise one unreachable peer could use up all the time.
   const callMsMax = isTimerCaller(scope.caller) ? timerLimits.callMsMax : Infinity
   return {
     ...scope,

@@ -11,19 +11,19 @@ import {
 } from '../codec/grpc-wire.js'
 import type { GrpcStatus } from '../contract/grpc.js'
 
-/** The answer to a unary call. */
+/** The response to a unary gRPC call. */
 export interface UnaryAnswer {
   readonly status: GrpcStatus
   readonly headers: IncomingHttpHeaders
   readonly trailers: IncomingHttpHeaders
-  /** Undefined unless the answer has exactly one message of at most 4 MiB. */
+  /** The response message. Undefined unless the response has exactly one message of at most 4 MiB. */
   readonly message: Buffer | undefined
 }
 
-/** A session buffers this many megabytes before Node refuses new calls on it. Node's default of 10 is only three large messages. */
+/** An HTTP/2 session buffers this many megabytes before Node refuses new calls on it. Node's default of 10 is only three large messages. */
 export const sessionMegabytesMax = 128
 
-/** Starts HTTP/2 without TLS on a connection, which may still be opening. Its errors reach the calls that it carries. */
+/** Starts HTTP/2 without TLS on a connection, which may still be opening. Errors of the session are reported through the calls that use it. */
 export function startGrpcSession(connection: Duplex): ClientHttp2Session {
   const options = { createConnection: () => connection, maxSessionMemory: sessionMegabytesMax }
   return nodeHttp2()
@@ -31,7 +31,7 @@ export function startGrpcSession(connection: Duplex): ClientHttp2Session {
     .on('error', () => undefined)
 }
 
-/** Makes one unary call. Rejects if the call ends without a status, for example because the connection breaks or `signal` aborts. */
+/** Makes one unary gRPC call. Rejects if the call ends without a status, for example because the connection breaks or `signal` aborts. */
 export function callUnary(
   session: ClientHttp2Session,
   headers: OutgoingHttpHeaders,
@@ -54,7 +54,7 @@ export function callUnary(
     let failure = new Error('it sent no gRPC status')
     stream.on('error', (error: Error) => (failure = error))
     stream.on('close', () => {
-      // A call that fails at once has its status among the headers.
+      // A call that fails immediately has no trailers, and its status is in the headers.
       const trailers = last ?? first
       if (trailers['grpc-status'] === undefined) return reject(failure)
       const answer = readGrpcMessage(Buffer.concat(parts), first['grpc-encoding']?.toString())
@@ -64,7 +64,10 @@ export function callUnary(
   })
 }
 
-/** Asks gRPC's standard health service about the whole server, and closes the connection. Rejects if the call ends without a status. */
+/**
+ * Queries gRPC's standard health service for the status of the whole server, and closes the connection. Rejects if the call ends without a
+ * status.
+ */
 export async function askGrpcHealth(
   connection: Duplex,
   headers: OutgoingHttpHeaders,

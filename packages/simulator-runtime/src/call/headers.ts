@@ -1,5 +1,5 @@
-// The rules for `ctx.header`, `ctx.setHeader` and `ctx.redirect`. The headers of a response are a part of the encoded answer. So they are
-// stored and repeated with it, and a call that fails has none.
+// The rules for `ctx.header`, `ctx.setHeader` and `ctx.redirect`. The response headers are part of the encoded result. So they are stored
+// with it and returned again on a retry, and a failed call has none.
 
 import type { FacadeCode } from '../code/facade.js'
 import { outOfContract } from '../code/failures.js'
@@ -11,14 +11,21 @@ const responseHeaderBytesMax = 8 * 1024
 const namePattern = /^[\w!#$%&'*+.^`|~-]{1,100}$/
 const valuePattern = /^[\t\x20-\x7e]*$/
 const redirectStatuses = [301, 302, 303, 307, 308]
-/** Only the peer describes the connection and the body. Only the operator opens the service to other origins. */
+/**
+ * The headers that a class must not set. The peer sets those that describe the connection and the body, and only the operator may allow
+ * other origins (CORS).
+ */
 const reservedNames = [
   /^(connection|keep-alive|proxy-.*|te|trailer|transfer-encoding|upgrade|http2-settings|expect)$/,
   /^(content-(length|type|encoding|md5|range)|(content-|repr-)?digest|accept(-encoding|-ranges)?|(if-)?range)$/,
   /^(instar[\W_]|idempoten(cy|t)-|access-control-)/
 ]
 
-/** @throws CallError OutOfContract unless the code has declared headers. The defence against foreign pages depends on that declaration. */
+/**
+ * Checks that the code has declared the option `headers`. The defence against cross-site request forgery depends on that declaration.
+ *
+ * @throws CallError OutOfContract if the option is missing
+ */
 export function assertUsesHeaders(facade: FacadeCode, member: string): void {
   if (facade.usesHeaders === true) return
   const advice =
@@ -44,11 +51,11 @@ interface StagedHeader {
   isUndone?: true
 }
 
-/** The headers that a running request has set. No error quotes a value, because it can be a secret. */
+/** The response headers that a running request has set. Error messages never quote a header's value, because it can be a secret. */
 export class StagedHeaders {
   readonly #staged: StagedHeader[] = []
 
-  /** @throws TypeError if the header is invalid or reserved */
+  /** Sets a response header. @throws TypeError if the header is invalid or reserved */
   set(givenName: string, value: string, owner = ''): void {
     const name = toHeaderName(givenName)
     if (reservedNames.some(each => each.test(name)))
@@ -58,7 +65,7 @@ export class StagedHeaders {
     this.#staged.push({ name, value, owner })
   }
 
-  /** @throws TypeError if the URL is empty, or the status is no redirect */
+  /** Makes the response a redirect. @throws TypeError if the URL is empty, or the status is not a redirect status */
   redirect(url: string, status = 303, owner = ''): void {
     if (typeof url !== 'string' || url === '' || !redirectStatuses.includes(status))
       throw new TypeError(`ctx.redirect takes a URL and one of the statuses ${redirectStatuses.join(', ')}`)
@@ -76,12 +83,15 @@ export class StagedHeaders {
     return this.#staged.length
   }
 
-  /** Discards the headers since the mark, except those of the `kept` owners. */
+  /** Discards the headers that were set after the savepoint `mark`, except those of the versions whose key prefixes are in `kept`. */
   rollBack(mark: number, kept: readonly string[]): void {
     for (const each of this.#staged.slice(mark)) if (!kept.includes(each.owner)) each.isUndone = true
   }
 
-  /** Returns all cookies and the last value of each other header, or undefined if there are none. @throws RangeError above the limit */
+  /**
+   * Returns the response's status and headers: all cookies, and the last value of each other header. Returns undefined if no header is set.
+   * @throws RangeError if the headers exceed the size limit
+   */
   toHead(): ResponseHead | undefined {
     const standing = this.#staged.filter(each => each.isUndone !== true)
     if (standing.length === 0) return undefined

@@ -1,9 +1,9 @@
 import { RequestOver } from '../code/failures.js'
 
-// A flow need not wait for all its calls. For example, it writes three copies and returns after two answers. The third call is then a late
-// call: it goes on until its deadline, or until the host closes (§9).
+// A flow need not wait for all its calls. For example, it writes three copies and returns after two responses. The third call is then a
+// late call: it continues until its deadline, or until the host closes (§9).
 
-/** What each open call counts against `lateCallBytesMax`, in addition to its arguments. */
+/** The estimated memory of one pending call, without its arguments. It counts against `lateCallBytesMax`. */
 const callBytes = 16 * 1024
 
 /** The calls and steps that one flow has begun, and that have not ended yet. */
@@ -14,12 +14,12 @@ export class OpenCalls {
   #bytes = 0
   onChange: (() => void) | undefined
 
-  /** The memory that the calls take, roughly. It is 0 if no call is open. */
+  /** The estimated memory that the pending calls use. It is 0 if no call is pending. */
   get bytes(): number {
     return this.#bytes
   }
 
-  /** Counts `bytes` until the call has ended. Returns the same promise. */
+  /** Adds `bytes` to the memory estimate until the call has ended. Returns the same promise. */
   add<T>(call: Promise<T>, bytes = callBytes): Promise<T> {
     const ended = (): void => this.#change(-bytes)
     call.then(ended, ended)
@@ -38,12 +38,12 @@ export class OpenCalls {
 }
 
 /**
- * The open calls of all flows that have ended. Above the limit, the oldest are cancelled. They most likely wait for a peer that is down,
- * which must not make this host refuse new flows.
+ * The calls that are still pending after their flow has ended. Above a memory limit, the oldest are cancelled. They are most likely waiting
+ * for a peer that is down, and must not make this host refuse new flows.
  */
 export class LateCalls {
   readonly #bytesMax: number
-  /** The counted bytes of each flow, the oldest first. */
+  /** The estimated memory of each ended flow's pending calls, oldest flow first. */
   readonly #flows = new Map<OpenCalls, number>()
   #bytes = 0
 
@@ -93,7 +93,7 @@ export function ignorable<T>(call: Promise<T>): Promise<T> {
 
 /**
  * Whether an unhandled rejection is only the error of a call that its request has not awaited. Such an error reaches the process through
- * the author's own promises, for example those of `members.map(async …)`. It must not end the host.
+ * the author's own promises, for example those of `members.map(async …)`. It must not crash the host.
  */
 export function isErrorOfIgnoredCall(reason: unknown): boolean {
   const errors: readonly unknown[] = reason instanceof AggregateError ? reason.errors : [reason]

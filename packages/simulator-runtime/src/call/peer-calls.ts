@@ -24,7 +24,7 @@ export interface PeerCall {
   readonly args: readonly unknown[]
 }
 
-/** Creates an object with one function for each method of the given kinds. */
+/** Creates an object with one function for each of the contract's methods of the given kinds. Each function calls `run`. */
 export function stubOfPeer(
   contract: Contract,
   kinds: readonly MethodKind[],
@@ -58,13 +58,13 @@ export function assertMayCall(kind: ScopeKind, { facade, peer, contract, name, m
   throw outOfContract(facade, name, `a query called the ${method.kind} ${what}: make the method that calls it a flow`)
 }
 
-/** What a request needs in order to call other peers. */
+/** The dependencies that a request needs to call other peers. */
 export interface PeerCallInit extends Pick<HostRuntimeInit, 'outgoing' | 'onCallEnded'> {
   readonly request: ChainedRequest
   readonly remainingMs: () => number
 }
 
-/** @throws CallError */
+/** Calls a method of another peer, and returns the validated result. @throws CallError */
 export async function callPeer(call: PeerCall, init: PeerCallInit, signal: AbortSignal): Promise<unknown> {
   const { facade, peer, contract, name, method } = call
   const { contractId } = calledContract(facade, contract, 'ctx.peer')

@@ -13,11 +13,14 @@ import { callUnary, startGrpcSession } from './grpc-client.js'
 
 const answerBytesMax = 4 * 1024 * 1024
 /**
- * The host closes idle connections sooner than common servers do. Otherwise it could send a request just as the server closes the
- * connection.
+ * The idle timeout of connections to the program. It is shorter than that of common servers, so that the host never sends a request just as
+ * the server closes the connection.
  */
 const idleMs = 1000
-/** The program's deadline is later than the host's. Its own timeout would otherwise count as its error, although the caller chose it. */
+/**
+ * The program gets a deadline this much later than the host's. Otherwise the program would time out first, and a deadline chosen by the
+ * caller would count as the program's error.
+ */
 const deadlineMarginMs = 250
 
 interface CallOptions {
@@ -42,7 +45,10 @@ export class ProgramClient {
     this.#session?.destroy()
   }
 
-  /** Returns the parsed answer. @throws HttpFailed if the status is not 2xx, CallError Upgrading if the connection breaks */
+  /**
+   * Sends an HTTP request to the program, and returns the parsed response.
+   * @throws HttpFailed if the status is not 2xx, CallError Upgrading if the connection breaks
+   */
   async call(route: HttpRoute, argument: unknown, { http, traceparent, signal }: CallOptions): Promise<unknown> {
     if (this.#target === undefined) throw notStarted()
     const { verb, url, body } = toHttpRequest(route, argument)
@@ -71,7 +77,10 @@ export class ProgramClient {
     return json.value
   }
 
-  /** Returns the decoded answer. @throws GrpcFailed if the status is not OK, CallError Upgrading if the connection breaks */
+  /**
+   * Makes a unary gRPC call to the program, and returns the decoded response.
+   * @throws GrpcFailed if the status is not OK, CallError Upgrading if the connection breaks
+   */
   async callGrpc(
     path: string,
     grpc: GrpcDefinition,
@@ -112,7 +121,7 @@ function unanswered(request: string, error: unknown, isRead: boolean, { http, si
   return new CallError('Upgrading', { ...upgrading(what, 'unknown').detail, http: { status: 502, headers: [] } })
 }
 
-/** Leaves out the headers that describe one message of gRPC itself. */
+/** Returns the application's metadata from gRPC headers, without the protocol's own headers. Each name gets the prefix `mark`. */
 function metadataOf(headers: IncomingHttpHeaders, mark = ''): IncomingHttpHeaders {
   const kept = Object.entries(headers).filter(([name]) => !/^(:|content-|grpc-(status|message|.*encoding)$)/.test(name))
   return Object.fromEntries(kept.map(([name, value]) => [mark + name, value]))
@@ -123,7 +132,7 @@ function nodeHttp() {
   return process.getBuiltinModule('node:http')
 }
 
-/** Returns undefined if the body is too large. */
+/** Reads a response body as text. Returns undefined if the body is too large. */
 async function readText(response: AsyncIterable<Buffer>): Promise<string | undefined> {
   const chunks: Buffer[] = []
   let bytes = 0

@@ -11,7 +11,7 @@ import { Scope } from './scope.js'
 import { type SimulationFailure, revisionOf } from '../code/simulations.js'
 import { Layer } from '../state/layer.js'
 
-/** Runs all queries of a host, up to a limit. Each query ends at its deadline, or when its caller stops waiting. */
+/** Runs all queries of a host, up to a concurrency limit. Each query ends at its deadline, or when its caller stops waiting. */
 export class Queries {
   readonly #requests: Requests
   readonly #lane: Lane
@@ -27,7 +27,7 @@ export class Queries {
     return this.#underWay.size
   }
 
-  /** @throws CallError synchronously if the query cannot begin */
+  /** Runs a query, and resolves with its encoded result. @throws CallError synchronously if the query cannot begin */
   run(serving: Serving, facade: Facade, method: FacadeMethod, request: CallRequest): Promise<Uint8Array> {
     const { limits, deadlines } = this.#requests
     if (method.disallowed !== undefined) throw disallowed(facade, method.name, method.disallowed)
@@ -84,7 +84,7 @@ interface QueryInit extends RequestInit {
   readonly onFailures: (failures: readonly SimulationFailure[]) => void
 }
 
-/** One query. It reads the state as it was when the query began, so it can run at the same time as commands. */
+/** The execution of one query. It reads the state as it was when the query began, so it can run at the same time as commands. */
 export class Query {
   readonly #init: QueryInit
   readonly #access: QueryAccess

@@ -2,10 +2,13 @@ import { hash, randomBytes } from 'node:crypto'
 import type { ObjectContext } from '../definition/context.js'
 
 const seedBytes = 32
-/** The limit of one draw is that of the Web Crypto API. */
+/** The most random bytes that one call can request. The Web Crypto API has the same limit. */
 const drawBytesMax = 65_536
 const blockBytes = 64
-/** Holds the seed and the counter of one block. It lies outside Node's pool, which other buffers expose. */
+/**
+ * The input for hashing one block: the seed and a counter. It is allocated outside Node's shared buffer pool, through which other buffers
+ * could expose the seed.
+ */
 const hashInput = Buffer.alloc(seedBytes + 4)
 
 /**
@@ -48,7 +51,7 @@ export class RandomStream implements Pick<ObjectContext, 'random' | 'randomBytes
   }
 
   #take(size: number): Buffer {
-    // The result needs its own memory, or its `buffer` would expose other draws.
+    // Allocate separate memory for the result. Otherwise its `buffer` property would expose other random bytes.
     const bytes = Buffer.alloc(size)
     for (let i = 0; i < size; i++, this.#offset++) {
       const index = this.#offset % blockBytes
@@ -65,7 +68,7 @@ export class RandomStream implements Pick<ObjectContext, 'random' | 'randomBytes
   }
 }
 
-/** Each call of the system's generator is expensive, so one call creates many seeds. */
+/** A pool of seeds that are not used yet. Each call of the system's random generator is expensive, so one call creates many seeds. */
 let unusedSeeds: Buffer = Buffer.alloc(0)
 
 /** Returns a new secret seed of 256 bits. */
@@ -76,7 +79,7 @@ export function createSecretSeed(): Uint8Array {
   return seed
 }
 
-/** Turns a number into a seed, so that a test can repeat its random values. Such a seed is not secret. */
+/** Turns a number into a seed, so that a test can reproduce its random values. Such a seed is not secret. */
 export function toTestSeed(number: number): Uint8Array {
   return hash('sha256', String(number), 'buffer')
 }

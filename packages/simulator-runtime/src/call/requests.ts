@@ -16,6 +16,7 @@ import type { Arguments } from './dispatch.js'
 import { createSecretSeed } from './random-stream.js'
 import type { ScopeInit } from './scope.js'
 
+/** The components with which a host serves calls once its state is open. */
 export interface Serving {
   readonly store: Store
   readonly sessions: Sessions
@@ -32,6 +33,7 @@ export interface RequestsInit
   readonly limits: HostRuntimeLimits
 }
 
+/** The limits, deadlines and dependencies that all requests of a host share. */
 export class Requests {
   readonly limits: HostRuntimeLimits
   readonly deadlines: Deadlines
@@ -43,7 +45,7 @@ export class Requests {
     this.deadlines = init.deadlines
   }
 
-  /** @throws CallError DeadlineExceeded if no time is left */
+  /** Returns the time left until the request's deadline, capped at the host's limit. @throws CallError DeadlineExceeded if no time is left */
   remainingMs({ remainingMs }: CallRequest): number {
     if (!(remainingMs > 0)) throw deadlineExceeded('the deadline had passed before the call arrived', 'no')
     return Math.min(remainingMs, this.limits.remainingMsMax)
@@ -70,7 +72,7 @@ export class Requests {
   }
 }
 
-/** What a query, a command and a flow all need in order to run. */
+/** The inputs that queries, commands and flows all need in order to run. */
 export interface RequestInit {
   readonly serving: Serving
   /** The code that served the request's version when the request arrived. The host may stop serving that version in the meantime. */
@@ -91,7 +93,7 @@ export async function createSession({ store, sessions }: Serving, { caller, args
 }
 
 /**
- * Deduplicates a request within its session (§12). For a retry, returns the answer of the first run. For a new request, returns a `Permit`,
+ * Deduplicates a request within its session (§12). For a retry, returns the result of the first run. For a new request, returns a `Permit`,
  * which allows it to run. For a request without a session, returns `undefined`.
  *
  * @throws CallError if the request is not allowed to run, or the error with which its first run ended

@@ -42,7 +42,7 @@ type RequestAccess = QueryAccess | CommandAccess | ShadowAccess | ViewAccess | F
 
 /** The shortest time limit that a simulation object can get. If the caller's deadline is even shorter, the call ends without an effect. */
 const simulationMsMin = 100
-/** A past simulation object times out this long before the call, so that the caller still gets the response. */
+/** A past simulation object times out this long before the call's deadline, so that the caller still gets the response. */
 const responseMs = 100
 
 /**
@@ -96,7 +96,7 @@ export class Scope implements RequestScope {
     return this.#init.moment.now
   }
 
-  /** Created on first use, because most requests need no random values. */
+  /** The request's stream of random values. It is created on first use, because most requests need none. */
   get randomStream(): RandomStream {
     this.#init.request.reads?.inputs.add('random')
     const { moment } = this.#init
@@ -117,7 +117,7 @@ export class Scope implements RequestScope {
     return this.externalCalls.signal
   }
 
-  /** Created on first use, because most requests call no other peer. */
+  /** Handles the request's calls to other peers. It is created on first use, because most requests make none. */
   get externalCalls(): ExternalCalls {
     if (this.#externalCalls === undefined) {
       this.#externalCalls = new ExternalCalls({ ...this.#init, ...this.#role })
@@ -134,7 +134,7 @@ export class Scope implements RequestScope {
     return this.#externalCalls?.sends
   }
 
-  /** The changes of timers that this request has made. */
+  /** The timers that this request has set or cleared. */
   get timers(): StagedTimers | undefined {
     return this.#timers
   }
@@ -158,14 +158,17 @@ export class Scope implements RequestScope {
     return http !== undefined && Object.hasOwn(http.headers, name) ? http.headers[name] : undefined
   }
 
-  /** Returns the headers of the response. A shadow and its queries get none, because the original command has set them. */
+  /**
+   * Returns the response headers for the author's code to set. Returns undefined for a shadow method and its queries, because the original
+   * command has already set the headers.
+   */
   headersFor(facade: Facade, member: string): StagedHeaders | undefined {
     this.#assertMayUseHeaders(facade, member)
     const { kind } = this.#role
     return kind === 'shadow' || kind === 'view' ? undefined : (this.#headers ??= new StagedHeaders())
   }
 
-  /** Adds the headers that the request has set to its answer. @throws RangeError if they are too large */
+  /** Attaches the response headers that the request has set to its encoded result. @throws RangeError if they are too large */
   withHead(answer: Uint8Array): EncodedAnswer {
     const head = this.#headers?.toHead()
     return head === undefined || this.#init.request.http === undefined ? answer : Object.assign(answer, { head })
@@ -173,7 +176,7 @@ export class Scope implements RequestScope {
 
   #assertMayUseHeaders(facade: Facade, member: string): void {
     this.#assertNotOver()
-    // A twin's shadow on the object's state is code of the upgrade.
+    // A twin's shadow method that updates the object's state is part of the upgrade's code, so check the upgrade's `headers` option.
     assertUsesHeaders(this.#role.shadow?.listener.blamed ?? facade, member)
   }
 
@@ -233,7 +236,7 @@ export class Scope implements RequestScope {
 
   /**
    * Applies a simulation object's time limit to a promise. The limit is half of the caller's remaining time, so that the caller still gets
-   * an answer (P2). The limit has a lower bound, so that a very short deadline cannot make simulation objects fail.
+   * a response (P2). The limit has a lower bound, so that a very short deadline cannot make simulation objects fail.
    *
    * A past simulation object gets the remaining time, because the command cannot succeed without it. Under a short deadline the call ends
    * first, and the simulation object does not count as failed.

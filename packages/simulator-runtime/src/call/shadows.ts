@@ -18,11 +18,14 @@ export interface ExecutedCall {
   readonly draws: Draws
 }
 
-/** Gives the shadows of a command the random values that the command has drawn. */
+/** Lets the shadow methods of a command get the same random values as the command itself. */
 interface Draws {
   /** The position in the request's random stream just before the command. */
   readonly offset: number
-  /** The stream of each version, by `Facade.id`. If a version mirrors the command as several calls, they must get different values. */
+  /**
+   * The random stream of each version, by `Facade.id`. It is shared by that version's shadow calls, so that several calls for one command
+   * get different values.
+   */
   readonly streams: RandomStream[]
 }
 
@@ -39,7 +42,11 @@ export interface ShadowScope extends DelegateCalls {
   hasFailed(facade: Facade): boolean
   addFailure(failure: SimulationFailure): void
   lend(kind: 'shadow' | 'view', access: ShadowAccess | ViewAccess, shadow?: ShadowRun): ShadowScope
-  /** @param code the class to create an instance of. Default: the class of the given version. */
+  /**
+   * Returns this request's instance of the author's class for a version.
+   *
+   * @param code the class to create an instance of. Default: the class of the given version.
+   */
   instance(facade: Facade, code?: ShadowCode): object
   inTime<T>(answer: Promise<T>, blamed: Listener['blamed']): Promise<T>
   end(why: string): void
@@ -190,7 +197,7 @@ function readCall(facade: Facade, written: Written): Equivalent | Promise<Equiva
   return call
 }
 
-/** Copies a value for a shadow method, so that the method cannot change the original (P2). */
+/** Deep-copies a value for a shadow method or an interceptor, so that their code cannot change the original (P2). */
 export function isolated<T>(value: T): T {
   return copy(value) as T
 }
@@ -199,7 +206,7 @@ function copy(value: unknown): unknown {
   if (typeof value !== 'object' || value === null) return value
   if (Array.isArray(value)) return value.map(copy)
   if (value instanceof Date) return new Date(value)
-  // A Buffer's own `slice` shares the bytes.
+  // Use the `slice` of `Uint8Array`, because a Buffer's own `slice` does not copy the bytes.
   if (value instanceof Uint8Array) return Uint8Array.prototype.slice.call(value)
   const prototype: unknown = Object.getPrototypeOf(value)
   // Do not copy instances of other classes, which a validator may have created. Only the author knows how to copy them.

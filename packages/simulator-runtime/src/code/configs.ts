@@ -17,7 +17,7 @@ type ConfiguredCode = Pick<FacadeCode, 'className' | 'version' | 'config'>
 type Configured = Record<'past' | 'future', readonly ConfiguredCode[]> &
   Record<'object' | 'old', ConfiguredCode | undefined>
 
-/** Describes which values the program of a plan needs. It includes the old version, as long as that may take over again. */
+/** Returns the configuration values that the program in a host plan needs. Includes those of the old version while a rollback to it is possible. */
 export function configOfProgram({ className, object, rollback }: HostPlan): Configured {
   const of = ({ version, program }: ObjectPlan): ConfiguredCode | undefined =>
     program && { className, version, config: requiring(requiredConfigOf(program), program.optionalConfig) }
@@ -72,7 +72,7 @@ export class Configs {
     return [...unread]
   }
 
-  /** @throws InstarError ConfigNeeded */
+  /** Checks that the configuration is valid for all code of a host. @throws InstarError ConfigNeeded */
   assertFits({ object, past, future, old }: Configured): void {
     const code = [object, ...past, ...future, old].find(each => each && this.flawFor(each) !== undefined)
     if (code?.config === undefined) return

@@ -21,7 +21,10 @@ import { validate } from './validate.js'
 /** The default export of a bundle's module. */
 export type Definition = ClassDefinition | UpgradeDefinition
 
-/** Recognises a definition by its fields and not by `instanceof`, because each bundle contains its own copy of the authoring functions. */
+/**
+ * Checks that a bundle's default export is a class or an upgrade. It looks at fields instead of using `instanceof`, because each bundle
+ * contains its own copy of the authoring functions.
+ */
 export function toDefinition(exported: unknown): Definition {
   const definition = exported as { instar?: unknown; format?: unknown } | null | undefined
   const instar = definition?.instar
@@ -40,7 +43,7 @@ function classOf(definition: Definition): ClassDefinition {
   return definition.instar === 'class' ? definition : definition.to
 }
 
-/** Returns the upgrade, and refuses a plain class. */
+/** Returns the definition as an upgrade. Throws if it is a plain class. */
 export function upgradeOf(definition: Definition): UpgradeDefinition {
   if (definition.instar !== 'upgrade') throw new TypeError('it defines a class, but an upgrade is needed')
   return definition
@@ -60,7 +63,7 @@ export function reverseOf(definition: Definition): ReverseDefinition {
   throw new TypeError('the descriptor names a reverse transform, but the upgrade has none')
 }
 
-/** Returns the code of the plan's object. @throws TypeError if the class does not fit the plan or its contract */
+/** Builds the code that serves calls for the object in a host plan. @throws TypeError if the class does not match the plan or its contract */
 export function objectCode(definition: Definition, plan: HostPlan): FacadeCode {
   const code = plannedClass(definition, plan.object)
   if (code.contract.name !== plan.className) {
@@ -104,14 +107,20 @@ function onMembersChangedOf({
   }
 }
 
-/** Returns the class of a module. A program's configuration comes from the plan, because a folder is released without a new module. */
+/**
+ * Returns the class that a module defines. For a program, the required configuration comes from the host plan, because a release of a
+ * program's folder can reuse the old module.
+ */
 export function plannedClass(definition: Definition, { program }: ObjectPlan): ClassDefinition {
   return program === undefined
     ? classOf(definition)
     : { ...classOf(definition), config: requiring(requiredConfigOf(program), program.optionalConfig) }
 }
 
-/** Gives a program without a contract the routes from which the next upgrade starts, so that its translator can call them. */
+/**
+ * Adds routes to a program that has no contract. They come from the next upgrade's `from` contract, so that the upgrade's translator can
+ * call them.
+ */
 export function withRoutesOf(next: Definition, object: FacadeCode): FacadeCode {
   const { from } = upgradeOf(next)
   const code = { model: 'direct', disallow: {}, implementation: programClass(from) } as const
@@ -172,7 +181,10 @@ export function simulationCode(
   return { ...facade, instead: { ...instead, config } }
 }
 
-/** Returns a simulation object of an extension. It runs no method of the author, so it needs neither `calls` nor a configuration. */
+/**
+ * Derives the simulation object for an extension (a class whose contract only adds to the previous one). It runs no code of the author, so
+ * it needs neither `calls` nor a configuration.
+ */
 function deriveSimulation(
   serves: Contract,
   { revision, model, contractId }: SimulationPlan,
@@ -192,7 +204,7 @@ function deriveSimulation(
   return facadeCode(serves, deriveExtension(old, next)[role], place)
 }
 
-/** Pairs the contracts that the code declares with those that the build has found for them. */
+/** Pairs each contract in the code's `calls` option with the matching entry of the descriptor, by position. */
 function declaredCalls(
   declared: readonly DeclaredCall[] = [],
   planned: readonly CalledContract[] = []

@@ -7,6 +7,7 @@ import type { ClassDefinition, Initialize, ReadEntry } from '../definition/defin
 import { prefixOf } from '../state/spaces.js'
 import type { ByteKey } from '../state/layer.js'
 
+/** The loaded code for one version (the object or a simulation object), before it is linked to its neighbouring versions. */
 export interface FacadeCode {
   readonly revision: number
   /** The version of this code. For a simulation object, it is the revision. */
@@ -16,7 +17,10 @@ export interface FacadeCode {
   readonly contractId: string | undefined
   /** The contracts that this code may name in a call or a timer (R2). */
   readonly calls: ReadonlyMap<Contract, CalledContract>
-  /** Set if an extension has brought the contract. The code may then also name the contracts that its own one extends. */
+  /**
+   * Set if the contract came with an extension, which only adds to the previous contract. The code may then also call the earlier contracts
+   * that it extends.
+   */
   readonly isExtension?: true | undefined
   readonly role: 'object' | 'past' | 'future'
   /** The kind of simulation object, which determines the calls that it sees (R11). Always `direct` for the object itself. */
@@ -37,7 +41,7 @@ export interface FacadeCode {
   readonly interceptorRevision: number | undefined
   readonly initialize: Initialize | undefined
   readonly readEntry: ReadEntry | undefined
-  /** Whether the methods send their routes to a program, whose changes the host cannot undo. */
+  /** Whether the methods forward their calls to a program, whose changes the host cannot undo. */
   readonly isProgram: boolean
   /** Whether the code may read and set HTTP headers. */
   readonly usesHeaders?: boolean | undefined

@@ -13,7 +13,10 @@ import { nameOf, type FacadeCode } from './facade.js'
 import { findInheritance } from './inherited-calls.js'
 import { HttpFailed } from '../definition/call-refusal.js'
 
-/** Carries each unexpected error of the author's code as it was thrown. The host logs its stack, which a caller never gets. */
+/**
+ * A diagnostics channel for the unexpected errors of the author's code, exactly as thrown. The host logs their stack traces, which callers
+ * never get.
+ */
 export const exceptions = channel('instar:exception')
 
 /** Thrown when the author's code uses `ctx` or a part of it after the request has ended. */
@@ -58,7 +61,10 @@ export function outOfContract(facade: FacadeCode, method: string, what: string):
   return new CallError('OutOfContract', { message: `${nameOf(facade)}, ${method}: ${what}` })
 }
 
-/** Returns where the calls go that name this contract. @throws CallError OutOfContract if the code has not declared the contract */
+/**
+ * Returns the contract id and revision to use for an outgoing call that names this contract.
+ * @throws CallError OutOfContract if the code has not declared the contract
+ */
 export function calledContract(facade: FacadeCode, contract: Contract, method: string): CalledContract {
   const called = facade.calls.get(findInheritance(facade, contract) === undefined ? contract : facade.contract)
   if (called !== undefined) return called
@@ -84,6 +90,7 @@ export function busy(message: string): CallError {
   return new CallError('Busy', { message, retryAfterMs: 50 })
 }
 
+/** Whether the author's code has thrown `Failed` or a subclass of it, which the contract allows. */
 export function isContractual(thrown: unknown): boolean {
   return fieldOf(thrown, 'instar') === 'failed'
 }
@@ -93,13 +100,16 @@ export function isFault(error: CallError): boolean {
   return error.code === 'OutOfContract' || error.code === 'OutgoingCallInCommand'
 }
 
-/** Returns how a failed outgoing call counts for the health of its sender (§15), or undefined if it does not count. */
+/**
+ * Returns the outcome that a failed outgoing call adds to the health statistics of the calling version (§15), or undefined if the error is
+ * not counted.
+ */
 export function countedOutcome(thrown: unknown): 'ok' | CallErrorCode | undefined {
   if (!isCallError(thrown)) return undefined
   const { code, detail } = thrown
   // A program reports an unexpected exception with the status 500.
   if (code === 'Failed') return detail.http?.status === 500 ? 'OutOfContract' : 'ok'
-  // A ban must not hide that the sender's calls crash the receiver.
+  // Count `MethodBanned` too. Otherwise a ban would hide that the sender's calls crash the receiver.
   return isFault(thrown) || ['InvalidInput', 'UnknownMethod', 'MethodBanned'].includes(code) ? code : undefined
 }
 

@@ -7,12 +7,16 @@ import {
 } from '../definition/derive/derive.js'
 import type { FacadeCode } from './facade.js'
 
-/** The results of {@link findInheritance}, by the code's own contract and the named one. A comparison is too slow for each call. */
+/**
+ * A cache for {@link findInheritance}, keyed by the code's own contract and then the called contract. Comparing two contracts is too slow
+ * to do on each call.
+ */
 const found = new WeakMap<Contract, WeakMap<Contract, Derivation | undefined>>()
 
 /**
- * The class of an extension can inherit code that names an earlier contract. Such a call goes to the class's own contract, so that the
- * earlier one can retire. Returns the converters between the two, or undefined if `named` is declared or is no such contract.
+ * Returns the converters between an earlier contract (`named`) and the contract of an extension. An extension's class can inherit code that
+ * calls the earlier contract. Such calls are sent with the class's own contract, so that the earlier one can be retired. Returns undefined
+ * if `named` is declared in `calls`, or is not such an earlier contract.
  */
 export function findInheritance({ contract, calls, isExtension }: FacadeCode, named: Contract): Derivation | undefined {
   if (isExtension !== true || named.name !== contract.name || calls.has(named)) return undefined

@@ -103,7 +103,7 @@ export async function loadCode(plan: HostPlan, load: (ref: CodeRef) => Promise<u
   if (plan.object.program !== undefined) assertNoShadows([...past, ...future], plan)
   const steps = new Map<number, StepCode>()
   for (const step of plan.steps)
-    // The peer runs the migrations of a program.
+    // Skip the steps of a program, because the peer runs a program's migrations, not the host.
     if (step.isSkipped !== true && step.program === undefined)
       steps.set(step.to, await loadStep(step, load).catch((error: unknown) => Promise.reject(failedAt(step.to, error))))
   const reverse = new Map<number, ReverseCode>()
@@ -123,7 +123,8 @@ export async function loadStep(step: UpgradeStep, load: (ref: CodeRef) => Promis
       await read(each, `The migration of version ${each.version}`, definition => migrationCode(definition, step))
     )
   const last = earlier.pop()
-  // `verify` compares with the state that its own transform has read.
+  // Drop `verify` if earlier transforms run first. It must compare with the state that its own transform has read, which is then only an
+  // intermediate state.
   if (last !== undefined) return earlier.length === 0 ? last : { ...last, earlier, verify: undefined }
 
   return read(step, `The upgrade to version ${step.to}`, definition => stepCode(definition, step))
@@ -201,7 +202,10 @@ function stepCode(definition: Definition, step: UpgradeStep): StepCode {
   }
 }
 
-/** The descriptor of a step with included migrations does not say of which kind each transform is. */
+/**
+ * Builds the code of an included migration. The descriptor does not record whether such a transform is whole or entry by entry, so the code
+ * decides.
+ */
 function migrationCode(definition: Definition, step: UpgradeStep): StepCode {
   return stepCode(definition, { ...step, transform: upgradeOf(definition).entries === undefined ? 'whole' : 'entries' })
 }
@@ -212,7 +216,7 @@ export function failedAt(step: number, error: unknown): Error {
   return new InstarError(error.code, error.message, { detail: { ...error.detail, step }, cause: error.cause ?? error })
 }
 
-/** Caches the imported bundle modules. After `load`, this process imports no further modules. */
+/** Caches the imported bundle modules. Once the host has loaded its plan, this process imports no further modules. */
 export class ModuleCache {
   readonly #load: (ref: CodeRef) => Promise<unknown>
   readonly #imported = new Map<string, Promise<unknown>>()

@@ -82,8 +82,8 @@ export class Simulations {
   }
 
   /**
-   * Adds to a command's batch that newer versions, up to `revision`, now hold data of their own. Until a version gets such a command, its
-   * state can be built again from the object's state.
+   * Records in a command's batch that the future versions up to `revision` now hold data that exists nowhere else. Before a version's first
+   * command, its state can be rebuilt from the object's state.
    */
   noteCommand(revision: number, layer: Layer): void {
     if (revision <= this.#meta.revision) return
@@ -103,20 +103,21 @@ export class Simulations {
   }
 
   /**
-   * Returns whether a failed simulation object stays in service, so that the command must have no effect (R8). This holds for a past one,
-   * because its state cannot be built again. But only a rollback can undo the command of a program.
+   * Whether a failed simulation object stays in service, in which case the command must have no effect (R8). A past simulation object
+   * stays, because its state cannot be rebuilt. For a program, it stays only during the trial, because only a rollback can undo a program's
+   * command.
    */
   staysInService({ facade }: SimulationFailure): boolean {
     return facade.role === 'past' && (this.#served.onTrial || !this.code.object.isProgram)
   }
 
   /**
-   * Returns the error of a command whose simulation object stays in service. Clients, outboxes and timers retry it, and no health rule
-   * counts it. It leaves out the cause, which can quote secrets.
+   * Returns the error for a command whose simulation object has failed but stays in service. Clients, outboxes and timers retry on this
+   * error, and no health rule counts it. The message omits the cause, which can quote secrets.
    */
   toRefusal({ facade }: SimulationFailure): CallError {
     const message = `${nameOf(facade)} failed, so the command has no effect: try again, or ask the peer's operator to run instar status`
-    // On trial, a rollback can soon let the command pass. After the commit, the `reason` keeps the HTTP gateway from repeating it.
+    // During the trial, a rollback may soon let a retry succeed. After the commit, set a `reason`, which stops the HTTP gateway from retrying.
     const reason = this.#served.onTrial ? undefined : 'a simulation object failed'
     return new CallError('Upgrading', { message, retryAfterMs: 1000, ...defined({ reason }) })
   }
@@ -154,7 +155,7 @@ export class Simulations {
     for (const failure of failures) {
       const { facade, cause } = failure
       if (facade.role === 'object') continue
-      // Name no call if the host has stopped serving an old version, because that affects all calls of the version.
+      // Do not blame one call if the host has stopped serving an old version, because that affects all calls of the version.
       const by = facade.role === 'past' && !this.staysInService(failure) ? undefined : failure.by
       const kind = failure.lacksEquivalent ? ('opaque' as const) : undefined
       this.#init.onFailed({ revision: revisionOf(facade), role: facade.role, cause, ...defined({ by, kind }) })
@@ -185,6 +186,7 @@ export class AttemptFailed extends Error {
   }
 }
 
+/** Publishes an error that a simulation object has thrown, and returns a record of the failure. */
 export function failureOf(facade: FacadeCode, what: string, thrown: unknown, needsRerun = false): SimulationFailure {
   exceptions.publish(thrown)
   const why = isCallError(thrown) ? thrown.detail.message : messageOf(thrown)
@@ -196,6 +198,7 @@ export function failureOf(facade: FacadeCode, what: string, thrown: unknown, nee
   }
 }
 
+/** Returns the failure of a simulation object that cannot mirror a command, because its neighbour `by` has no equivalent call for it. */
 export function missingEquivalent(facade: Facade, by: Facade, method: string): SimulationFailure {
   const cause = `${nameOf(facade)} cannot follow ${method}: ${nameOf(by)} has no equivalent call for it`
   return { facade, cause, lacksEquivalent: true, needsRerun: false }

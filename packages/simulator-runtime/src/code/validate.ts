@@ -37,9 +37,10 @@ export function validAnswer(facade: FacadeCode, method: FacadeMethod, result: un
 }
 
 /**
- * Encodes a validated answer. Commands encode before they commit, so that a command with an oversized answer has no effect.
+ * Encodes the validated result of a method. Commands encode it before they commit, so that a command with an oversized result has no
+ * effect.
  *
- * @throws CallError OutOfContract if the answer is too large
+ * @throws CallError OutOfContract if the result is too large
  */
 export function encodeAnswer(facade: FacadeCode, method: FacadeMethod, answer: unknown): Uint8Array {
   const bytes = encodeValue(answer)

@@ -3,7 +3,7 @@ import type { Contract, MethodKind } from '../contract/contract.js'
 import type { ClientOf, WatchEvent, WatchOptions } from '../contract/watch.js'
 import { encodeArguments, toResult } from './value-call.js'
 
-/** Sends the calls and subscriptions of a stub. */
+/** The transport through which a client stub sends its calls and subscriptions. */
 export interface StubTransport {
   /** Calls a method, and returns its result. */
   readonly call: (method: string, kind: MethodKind, args: readonly unknown[]) => Promise<unknown>
@@ -55,7 +55,7 @@ export function watchWithValues(
   }
   const events = generate()
   const finish = events.return.bind(events)
-  // A generator's own `return` waits for a pending `next`, and the next result may never come.
+  // Abort the subscription first. A generator's own `return` waits for a pending `next`, and the next result may never come.
   events.return = value => {
     left.abort()
     return finish(value)

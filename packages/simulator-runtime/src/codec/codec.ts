@@ -41,7 +41,7 @@ export function decodeValue(bytes: Uint8Array): unknown {
   }
 }
 
-/** Decodes the fields of a stored record. A damaged record has no fields. */
+/** Decodes the fields of a stored record. Returns an empty array if the record is damaged. */
 export function decodeFields(bytes: Uint8Array): readonly unknown[] {
   try {
     const fields = decodeValue(bytes)
@@ -129,7 +129,7 @@ const fixedSizes = new Map<number, Size>([
 ])
 const one = fixed(1)
 const timestamp = 0xff
-/** Extension type 0 with one byte encodes `undefined`, which is the answer of a method that returns nothing. */
+/** Extension type 0 with one byte encodes `undefined`, which is the result of a method that returns nothing. */
 const nothing = 0
 
 function sizeOf(token: number, view: DataView, at: number): Size | undefined {

@@ -4,11 +4,11 @@ import type { IncomingHttpHeaders } from 'node:http2'
 import { httpStatusOfGrpc, type GrpcStatus } from '../contract/grpc.js'
 import { messageBytesMax } from './codec.js'
 
-/** Each message follows one byte that says whether it is compressed, and four bytes with its length. */
+/** The size of the prefix before each gRPC message: one byte that says whether it is compressed, and four bytes for its length. */
 export const grpcPrefixBytes = 5
 /** The path of gRPC's standard health check. */
 export const grpcHealthPath = '/grpc.health.v1.Health/Check'
-/** Marks a trailer among the headers of a translated call's answer. */
+/** The name prefix that marks a gRPC trailer among the response headers of a translated call. */
 export const grpcTrailerMark = 'instar-trailer-'
 
 const statuses = Object.keys(httpStatusOfGrpc) as GrpcStatus[]
@@ -19,7 +19,7 @@ export function grpcStatusOf({ 'grpc-status': number }: IncomingHttpHeaders): Gr
   return (typeof number === 'string' && /^\d+$/.test(number) ? statuses[Number(number)] : undefined) ?? 'UNKNOWN'
 }
 
-/** Returns the milliseconds of the header `grpc-timeout`. Infinity if it is missing or malformed. */
+/** Parses the header `grpc-timeout` into milliseconds. Returns `Infinity` if the header is missing or malformed. */
 export function parseGrpcTimeout(text: string | undefined): number {
   const [, digits, unit = ''] = /^(\d{1,9})([HMSmun])$/.exec(text ?? '') ?? []
   return digits === undefined ? Infinity : Number(digits) * (unitsMs[unit] ?? 1)
@@ -31,7 +31,7 @@ export function toGrpcTimeout(ms: number): string {
   return `${Math.min(99_999_999, Math.ceil(ms / 1000))}S`
 }
 
-/** Returns the body that carries one message. */
+/** Returns the HTTP/2 body for one gRPC message: the length prefix, followed by the message. */
 export function toGrpcBody(message: Uint8Array): Buffer {
   const body = Buffer.concat([Buffer.alloc(grpcPrefixBytes), message])
   body.writeUInt32BE(message.byteLength, 1)
@@ -39,9 +39,9 @@ export function toGrpcBody(message: Uint8Array): Buffer {
 }
 
 /**
- * Returns the only message of a body. Undefined if the body is anything else, or if the message exceeds 4 MiB.
+ * Extracts the gRPC message from an HTTP/2 body. Returns undefined unless the body holds exactly one message of at most 4 MiB.
  *
- * @param encoding the header `grpc-encoding`. Only `gzip` and `deflate` are known
+ * @param encoding the header `grpc-encoding`. Only `gzip` and `deflate` are supported
  */
 export function readGrpcMessage(body: Buffer, encoding: string | undefined): Buffer | undefined {
   const message = body.subarray(grpcPrefixBytes)
@@ -57,7 +57,7 @@ export function readGrpcMessage(body: Buffer, encoding: string | undefined): Buf
   }
 }
 
-/** Loads Node's module on first use, so that peers and hosts without gRPC start no slower. */
+/** Loads `node:http2` on first use, so that it does not slow the start of peers and hosts without gRPC. */
 export function nodeHttp2() {
   return process.getBuiltinModule('node:http2')
 }

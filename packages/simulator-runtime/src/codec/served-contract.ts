@@ -6,7 +6,7 @@ import type { MethodKind } from '../contract/contract.js'
  */
 export const contractMethod = '$contract'
 
-/** The contract of one version as one peer serves it. A caller can ask for it before it makes a call (R8). */
+/** The contract of one version as one peer serves it. A caller can request it before it makes a call (R8). */
 export interface ServedContract {
   readonly className: string
   /** The version that the caller asked for. */
@@ -36,7 +36,7 @@ export type MethodSchemas = Readonly<Partial<Record<'query' | 'body' | 'result',
 const roles: readonly unknown[] = ['object', 'past', 'future'] satisfies Array<ServedContract['role']>
 const kinds: readonly unknown[] = ['query', 'command', 'flow'] satisfies MethodKind[]
 
-/** Parses the answer of a peer. Returns `undefined` if it is not a valid contract. */
+/** Parses a peer's response to a request for its contract. Returns `undefined` if the response is not a valid contract. */
 export function parseServedContract(value: unknown): ServedContract | undefined {
   const { className, version, role, methods } = (value ?? {}) as Record<string, unknown>
   const isWhole = typeof className === 'string' && Number.isSafeInteger(version) && roles.includes(role)

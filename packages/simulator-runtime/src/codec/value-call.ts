@@ -3,13 +3,13 @@ import { decodeValue, encodeValue, messageBytesMax } from './codec.js'
 import { contractMethod } from './served-contract.js'
 
 /**
- * Makes a call: encodes the arguments and decodes the answer.
+ * Makes a call: encodes the arguments, sends them, and decodes the result.
  *
- * @param method the name of the method, for messages
- * @param send sends the encoded arguments and returns the encoded answer
+ * @param method the name of the method, for error messages
+ * @param send sends the encoded arguments and returns the encoded result
  * @param bytesMax the limit for the encoded arguments
- * @throws CallError InvalidInput for arguments that are too large or cannot be encoded, OutOfContract for an answer that cannot be decoded,
- * and all errors of `send`
+ * @throws CallError InvalidInput for arguments that are too large or cannot be encoded, OutOfContract for a result that cannot be decoded,
+ *   and all errors of `send`
  */
 export async function callWithValues(
   method: string,
@@ -20,7 +20,7 @@ export async function callWithValues(
   return toResult(method, await send(encodeArguments(method, args, bytesMax)))
 }
 
-/** Decodes the answer of a method. @throws CallError OutOfContract */
+/** Decodes the result of a method. @throws CallError OutOfContract */
 export function toResult(method: string, answer: Uint8Array): unknown {
   try {
     return decodeValue(answer)
@@ -50,12 +50,12 @@ export async function openSession(
 }
 
 /**
- * The name of the built-in method with which an outbox asks whether committed code serves a version (§9). The method takes no arguments and
- * returns a boolean. The peer answers it, and only to other objects.
+ * The name of the built-in method with which an outbox checks whether the receiver serves a version with committed code (§9). The method
+ * takes no arguments and returns a boolean. The peer handles it itself, and only for calls from other objects.
  */
 export const committedMethod = '$committed'
 
-/** Whether Instar answers a method itself, without running code of the class. */
+/** Whether Instar handles a method itself, without running code of the class. */
 export function isBuiltInMethod(method: string): boolean {
   return method === contractMethod || method === openSessionMethod || method === committedMethod
 }

@@ -10,7 +10,7 @@ export function dependenciesAbove(folder: string): readonly string[] {
 
 /**
  * Returns the folders of a package and of all its dependencies, each with its real path. Other packages in the same `node_modules` are left
- * out, because they can contain links to any place.
+ * out, because they can contain symbolic links to any path.
  */
 export function packagesOf(root: string): readonly string[] {
   const known = packagesByRoot.get(root)

@@ -2,7 +2,7 @@ import { readFileSync } from 'node:fs'
 import { SourceMap, type SourceMapping, type SourceMapPayload } from 'node:module'
 import { messageOf } from '@instar/core'
 
-/** The place in an author's code at which an error was created. */
+/** The source location in an author's code at which an error was created. */
 export interface SourceTrace {
   /** The type and the message of the error. */
   readonly message: string
@@ -12,16 +12,17 @@ export interface SourceTrace {
   readonly stack: readonly string[]
 }
 
-/** The default of 10 often ends inside a library, before the author's first frame. */
+/** The stack trace limit. Node's default of 10 frames often ends inside a library, before the author's first frame. */
 const framesMax = 30
 const causesMax = 5
 
 /**
- * Makes the stack traces of this process name the author's files and lines. Node's own support of source maps would parse every map at
- * the start, and would hide which bundle a frame belongs to.
+ * Makes the stack traces of this process show the author's source files and lines. Node's own source map support would parse every map at
+ * startup, and would hide which bundle a frame belongs to.
  *
- * @param isBundle gets the URL of a module
- * @returns a function that traces an error, or else its causes. It returns undefined if no bundle was on the stack, and never throws
+ * @param isBundle returns whether the module with this URL is an author's bundle
+ * @returns a function that finds the source trace of an error, or else of its causes. That function returns undefined if no bundle was on
+ *   the stack, and never throws
  */
 export function traceSources(isBundle: (url: string) => boolean): (thrown: unknown) => SourceTrace | undefined {
   const maps = new Map<string, SourceMap | undefined>()
@@ -72,7 +73,7 @@ function sourceMapOf(url: string): SourceMap | undefined {
     const encoded = code.slice(code.lastIndexOf(',') + 1)
     return new SourceMap(JSON.parse(Buffer.from(encoded, 'base64').toString()) as SourceMapPayload)
   } catch {
-    // Without a valid map in the last line, the frames keep their positions in the bundle.
+    // The bundle's last line holds no valid source map, so its frames keep their positions in the bundle.
     return undefined
   }
 }

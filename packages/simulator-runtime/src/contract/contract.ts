@@ -50,7 +50,7 @@ export interface Contract<
 
 /**
  * An entry of `calls`: a contract that the code passes to `ctx.peer`, `ctx.after` or `ctx.setTimer`. The build finds the published contract
- * with the same methods and JSON Schemas. If several look the same, add a `version` that has the right one.
+ * with the same methods and JSON Schemas. If several published contracts match, add `version` to select the right one.
  */
 export type DeclaredCall = Contract | { readonly contract: Contract; readonly version: number }
 
@@ -68,7 +68,7 @@ export function query<Input extends ArgumentsSchema, Output extends ResultSchema
 }
 
 /**
- * Defines a method that can change the state. Its changes and its answer take effect together or not at all (R12). `input` validates the
+ * Defines a method that can change the state. Its changes and its result take effect together or not at all (R12). `input` validates the
  * array of arguments, and `output` the result.
  */
 export function command<Input extends ArgumentsSchema, Output extends ResultSchema>(
@@ -172,14 +172,14 @@ export type AnyPeerOf<C extends Contract> = Contract<
   }
 >
 
-/** The methods that `ctx.after` offers. They are commands that run later, so they return no answer. */
+/** The methods that `ctx.after` offers. They are commands that run later, so they return no result. */
 export type SendsOf<C extends Contract> = {
   readonly [M in keyof CommandsOf<C>['methods']]: (
     ...args: ArgumentsOf<StandardSchemaV1.InferInput<C['methods'][M]['input']>>
   ) => void
 }
 
-/** The methods that `ctx.setTimer` offers. They are commands and flows that run later, so they return no answer. */
+/** The methods that `ctx.setTimer` offers. They are commands and flows that run later, so they return no result. */
 export type TimersOf<C extends Contract> = {
   readonly [M in keyof PartOf<C, 'command' | 'flow'>['methods']]: (
     ...args: ArgumentsOf<StandardSchemaV1.InferInput<C['methods'][M]['input']>>

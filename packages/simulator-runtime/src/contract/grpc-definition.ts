@@ -1,39 +1,39 @@
-/** One field of a message. */
+/** One field of a protobuf message. */
 export interface ProtoField {
   readonly name: string
   readonly number: number
   /** A scalar type such as `int64`, or the full name of a message or an enum. */
   readonly type: string
-  /** Such as `repeated`, `required` or `a map with string keys`. Absent for a plain field. */
+  /** The field's modifier, such as `repeated`, `required` or `a map with string keys`. Absent for a plain field. */
   readonly form?: string
-  /** How a nested message is framed. The bundles of Instar 0.3.0 lack this field and the next one. */
+  /** How a nested message is framed. Bundles built by Instar 0.3.0 lack this field and `default`. */
   readonly encoding?: string
-  /** What a program reads if the field is not set. For an enum, that is a number. */
+  /** The value that a program reads if the field is not set. For an enum, it is a number. */
   readonly default?: string
 }
 
-/** A message or an enum, as the build compares it. The values of an enum are fields without a type. */
+/** A protobuf message or enum, in the form that the build compares between versions. The values of an enum are listed as fields without a type. */
 export interface ProtoType {
   readonly kind: 'message' | 'enum'
   readonly fields: readonly ProtoField[]
-  /** Whether programs drop a number that this enum lacks. */
+  /** Whether this is a closed enum: programs drop any number that the enum does not define. */
   readonly isClosed?: boolean
   /** The ranges of reserved numbers, including both ends. */
   readonly reserved: ReadonlyArray<readonly number[]>
 }
 
-/** One direction of a gRPC method. */
+/** The request or the response of a gRPC method: its message type, encoder and decoder. */
 export interface GrpcSide {
   /** The full name of the message. */
   readonly type: string
   readonly isStream: boolean
-  /** Returns the bytes of a plain object. */
+  /** Encodes a plain object as this protobuf message. */
   readonly encode: (message: unknown) => Uint8Array
-  /** Returns a plain object. Throws if the bytes are not such a message. */
+  /** Decodes this protobuf message into a plain object. Throws if the bytes are not such a message. */
   readonly decode: (bytes: Uint8Array) => unknown
 }
 
-/** What a `.proto` file says about a method. */
+/** The definition of a gRPC method, taken from a `.proto` file. */
 export interface GrpcDefinition {
   readonly request: GrpcSide
   readonly response: GrpcSide

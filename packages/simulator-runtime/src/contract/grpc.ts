@@ -4,7 +4,7 @@ import type { GrpcDefinition } from './grpc-definition.js'
 
 export type * from './grpc-definition.js'
 
-/** For each status of gRPC, the HTTP status with the same meaning. The position of a name is its number. */
+/** The equivalent HTTP status for each gRPC status. The position of a name in this object is its gRPC status code. */
 export const httpStatusOfGrpc = {
   OK: 200,
   CANCELLED: 499,
@@ -28,7 +28,7 @@ export const httpStatusOfGrpc = {
 /** The name of a status of gRPC, such as `NOT_FOUND`. */
 export type GrpcStatus = keyof typeof httpStatusOfGrpc
 
-/** Returns the headers that end a call with this status. */
+/** Returns the trailers that end a gRPC call with this status. */
 export function toGrpcTrailers(status: GrpcStatus, message: string): Record<'grpc-status' | 'grpc-message', string> {
   return {
     'grpc-status': `${Object.keys(httpStatusOfGrpc).indexOf(status)}`,
@@ -52,12 +52,15 @@ export function isGrpcStream({ grpc }: Pick<Method, 'grpc'>): boolean {
   return grpc !== undefined && (grpc.request.isStream || grpc.response.isStream)
 }
 
-/** Returns the name and the definition of the gRPC method that has the same service and name in another contract. */
+/** Finds the gRPC method with the same service and method name in another contract. Returns its name in that contract, and its definition. */
 export function counterpartIn({ methods }: Contract, { grpc, http }: Method): readonly [string, Method] | undefined {
   return grpc && Object.entries(methods).find(([, each]) => each.grpc !== undefined && each.http?.path === http?.path)
 }
 
-/** Whether a method of a simulation class only passes its gRPC call on. The peer can then pipe the call, which also works for a stream. */
+/**
+ * Whether a method of a simulation class only forwards its gRPC call unchanged. The peer can then pipe the call to the program, which also
+ * works for a stream.
+ */
 export function isPassing(run: unknown): boolean {
   return typeof run === 'function' && 'isPassing' in run
 }

@@ -1,5 +1,5 @@
-// Turns the descriptors of a `.proto` file into the methods of a contract. Only the modules that the build writes for such files import
-// this one. So the protobuf library is a part of the author's bundle, and a peer never loads it.
+// Converts the descriptors of a `.proto` file into the methods of a contract. Only the modules that the build generates for `.proto` files
+// import this module. So the protobuf library is part of the author's bundle, and a peer never loads it.
 
 import type { StandardSchemaV1 } from '@standard-schema/spec'
 import protobuf from 'protobufjs/light.js'
@@ -9,7 +9,7 @@ import type { GrpcSide, ProtoField, ProtoType } from './grpc.js'
 export type { GrpcMethod } from './grpc.js'
 
 /**
- * Returns the methods of a contract.
+ * Builds the methods of a contract from the descriptors of `.proto` files.
  *
  * @param descriptors the JSON that protobuf.js writes for the files
  * @param paths the path of each method, such as `/shop.Prices/Get`, by its name in the contract
@@ -22,10 +22,10 @@ export function grpcMethods<Methods>(descriptors: string, paths: Readonly<Record
   ) as Methods
 }
 
-/** The enums whose programs drop a number that they do not know. In proto2, that is all of them. */
+/** The closed enums, for which programs drop any unknown number. In proto2, all enums are closed. */
 const closedEnums = new WeakSet<object>()
 
-/** Makes the library keep such a number, so that a translator sees it. The library has no public setting for that. */
+/** Makes protobuf.js keep unknown numbers of closed enums, so that a translator sees them. The library has no public setting for that. */
 function openEnums({ nestedArray }: protobuf.Namespace): void {
   for (const each of nestedArray) {
     if (each instanceof protobuf.Namespace) openEnums(each)
@@ -45,7 +45,7 @@ function toMethod(root: protobuf.Root, path: string): Method {
   const toArguments = (args: unknown): unknown[] => {
     if (!Array.isArray(args) || args.length > 1) throw new TypeError('a gRPC method takes one request')
     const given: unknown = args[0] ?? {}
-    // A request from a gRPC caller is still encoded. Any other request gets its default values from the round trip.
+    // A request from a gRPC caller is still encoded. Any other request gets its default values by being encoded and decoded.
     return [request.decode(given instanceof Uint8Array ? given : request.encode(given))]
   }
   return {
@@ -71,12 +71,18 @@ function toSide(type: protobuf.Type, isStream = false): GrpcSide {
   }
 }
 
-/** Whether a program can see that a field is not set, although the field is no message. In proto2 and in editions, that is the default. */
+/**
+ * Whether a program can tell an unset field from its default value, not counting fields that are messages. In proto2 and in protobuf
+ * editions, that is the default.
+ */
 function isOptional({ partOf, hasPresence, required, resolvedType }: protobuf.Field): boolean {
   return partOf !== null || (hasPresence && !required && !(resolvedType instanceof protobuf.Type))
 }
 
-/** Removes the default values of optional fields. A translator would pass them on, and the program would take them for the caller's. */
+/**
+ * Removes the default values of unset optional fields. Otherwise a translator would forward them, and the program would assume that the
+ * caller had set them.
+ */
 function dropUnset(type: protobuf.Type, message: object, plain: object): void {
   for (const field of type.fieldsArray) {
     const { name, resolvedType, map, repeated } = field
@@ -104,12 +110,16 @@ function toValidator<T>(convert: (value: unknown) => T): StandardSchemaV1<T> {
   return { '~standard': { version: 1, vendor: 'instar', validate } }
 }
 
-/** Checks a plain object, because the library would silently turn 7.5 into 7, and drop a misspelt field. @throws TypeError */
+/**
+ * Validates a plain object against a message type. Without this check, protobuf.js would silently turn 7.5 into 7, and drop a misspelt
+ * field.
+ * @throws TypeError
+ */
 function checked(type: protobuf.Type, message: unknown): Record<string, unknown> {
   if (!isRecord(message)) throw new TypeError(`${nameOf(type)} must be an object`)
   const unknown = Object.keys(message).find(name => !Object.hasOwn(type.fields, name))
   const valueOf = ({ name }: protobuf.Field): unknown => (Object.hasOwn(message, name) ? message[name] : undefined)
-  // A complete message may have further fields, for example those of another version.
+  // Allow unknown fields, such as those of another version, if no non-optional field is missing. Otherwise the unknown field is probably misspelt.
   if (unknown !== undefined && type.fieldsArray.some(each => !isOptional(each) && valueOf(each) === undefined))
     throw new TypeError(`${nameOf(type)} has no field ${unknown}`)
   for (const field of type.fieldsArray) {
@@ -145,7 +155,7 @@ function typesOf(messages: readonly protobuf.Type[]): Record<string, ProtoType> 
   const types: Record<string, ProtoType> = {}
   const used = new Set<protobuf.Type | protobuf.Enum>(messages)
   for (const type of used) {
-    // The library's types leave out that a message may have no list.
+    // `reserved` can be undefined, although the types of protobuf.js do not say so.
     const reserved = ((type as Partial<typeof type>).reserved ?? []).filter(each => typeof each !== 'string')
     const isEnum = type instanceof protobuf.Enum
     const fields = isEnum

@@ -6,7 +6,7 @@ export interface HttpRoute {
   readonly verb: HttpVerb
   /** A path with parameters in braces, such as `/notes/{id}/done`. */
   readonly path: string
-  /** The status of a successful answer, if the contract declares one. */
+  /** The status of a successful response, if the contract declares one. */
   readonly status?: number
 }
 

@@ -6,7 +6,7 @@ import type { HttpRoute, HttpVerb, Query } from './route-url.js'
 /** The last argument of {@link get}, {@link post} and the other route functions. */
 export interface RouteOptions<Q extends StandardSchemaV1 = StandardSchemaV1> {
   /**
-   * The HTTP status of a successful response, such as 201. It is used when a class or a `translate` function answers the call. It also
+   * The HTTP status of a successful response, such as 201. It is used when a class or a `translate` function handles the call. It also
    * appears in the OpenAPI document.
    */
   readonly status?: number
@@ -40,7 +40,7 @@ export type Route<
   Output
 > & { readonly http: HttpRoute }
 
-/** The type of {@link get} and {@link del}. `output` validates the JSON of the answer. */
+/** The type of {@link get} and {@link del}. `output` validates the JSON of the response. */
 export type RouteWithoutBody<Kind extends MethodKind> = <
   const Path extends string,
   Output extends StandardSchemaV1,
@@ -51,7 +51,7 @@ export type RouteWithoutBody<Kind extends MethodKind> = <
   options?: RouteOptions<Q>
 ) => Route<Kind, Path, NoInfer<Q>, StandardSchemaV1<undefined>, Output>
 
-/** The type of {@link post}, {@link put} and {@link patch}. `body` validates the JSON of the request, and `output` that of the answer. */
+/** The type of {@link post}, {@link put} and {@link patch}. `body` validates the JSON of the request, and `output` that of the response. */
 export type RouteWithBody = <
   const Path extends string,
   Body extends StandardSchemaV1,

@@ -4,11 +4,11 @@ import type { Contract, StubOf } from './contract.js'
 export interface WatchEvent<T> {
   readonly value: T
   /**
-   * True if the peer's state has gone back since the previous event, for example by a rollback to a copy. Discard all cursors and caches
-   * that come from earlier results.
+   * True if the peer's state has been reverted since the previous event, for example by a rollback to a copy. Discard all cursors and
+   * caches that come from earlier results.
    */
   readonly isReset: boolean
-  /** Pass it as `lastEventId` to a later `watch` that continues this one. */
+  /** The id of this event. Pass it as `lastEventId` to a later `watch` to resume from here. */
   readonly id: string
 }
 
@@ -16,7 +16,7 @@ export interface WatchEvent<T> {
 export interface WatchOptions {
   /** Ends the iteration without an error. Leaving the loop ends the subscription too. */
   readonly signal?: AbortSignal | undefined
-  /** The `id` of an earlier event. The first event is a reset if the state has gone back since then. */
+  /** The `id` of an earlier event to resume from. The first new event has `isReset` set if the peer's state has been reverted since then. */
   readonly lastEventId?: string | undefined
 }
 
@@ -27,10 +27,10 @@ export type ClientOf<C extends Contract> = {
     : StubOf<C>[M]
 }
 
-/** The part of a client's query that subscribes to it. */
+/** The `watch` function that a client adds to each query, for subscribing to its results. */
 export type Watchable<Query> = Query extends (...args: infer Args) => Promise<infer Result>
   ? {
-      /** Yields the query's result, and then each result that differs. A slow loop gets only the newest one. */
+      /** Yields the query's current result, and then each changed result. A slow consumer gets only the newest one. */
       watch(
         ...input: [] extends Args ? [args?: Args, options?: WatchOptions] : [args: Args, options?: WatchOptions]
       ): AsyncIterableIterator<WatchEvent<Result>>

@@ -1,8 +1,8 @@
 import { httpStatusOfGrpc, toGrpcTrailers, type GrpcStatus } from '../contract/grpc.js'
 
 /**
- * Throw this in a simulation object for a call that it cannot answer correctly (R8). The caller gets the error `Disallowed` with the
- * reason, and the call changes nothing.
+ * Throw this in a simulation object for a call that it cannot serve correctly (R8). The caller gets the error `Disallowed` with the reason,
+ * and the call changes nothing.
  */
 export class Disallowed extends Error {
   /** The host recognises the class by this field and not by `instanceof`, because each bundle contains its own copy of the class. */
@@ -23,7 +23,7 @@ export class Failed extends Error {
 }
 
 /**
- * A {@link Failed} with an HTTP answer. A call to a program's route throws it if the status is not 2xx. Classes and `translate` functions
+ * A {@link Failed} with an HTTP response. A call to a program's route throws it if the status is not 2xx. Classes and `translate` functions
  * can throw it too: `throw new HttpFailed(404, { error: 'no such note' })`. An HTTP caller gets this status, body and headers.
  */
 export class HttpFailed extends Failed {
@@ -48,8 +48,8 @@ export class HttpFailed extends Failed {
 }
 
 /**
- * A {@link Failed} with a status of gRPC. A call to a program's gRPC method throws it if the status is not `OK`. Translators can throw it
- * too: `throw new GrpcFailed('NOT_FOUND', 'no such article')`. A gRPC caller gets this status, text and metadata.
+ * A {@link Failed} with a gRPC status. A call to a program's gRPC method throws it if the status is not `OK`. Translators can throw it too:
+ * `throw new GrpcFailed('NOT_FOUND', 'no such article')`. A gRPC caller gets this status, text and metadata.
  */
 export class GrpcFailed extends HttpFailed {
   /** @param trailers metadata, with names in lower case */

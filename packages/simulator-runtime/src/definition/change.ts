@@ -33,13 +33,13 @@ export interface ValueChange<Old, New> {
   readonly up: (value: Old, convert: Convert) => New
   /** Converts a new value to the old type. */
   readonly down: (value: New, convert: Convert) => Old
-  /** Says what `up` loses on purpose. Without it, a peer refuses the upgrade if `down` cannot restore a converted entry. */
+  /** Describes the data that `up` discards on purpose. Without this field, a peer refuses the upgrade if `down` cannot restore a converted entry. */
   readonly loses?: string
 }
 
 /**
- * Converts the fields of an object. `up` and `down` get the whole object, and return only the fields that they compute. Instar converts
- * each other field that both types have, also if the function returns it unchanged.
+ * Converts the fields of an object. `up` and `down` get the whole object, and return only the fields that they compute. Instar converts all
+ * other fields that both types have, including any that the function returns unchanged.
  */
 export interface FieldChange<Old, New, Renamed, Added extends keyof New, Removed extends keyof Old> {
   /** The new name of each renamed field, by its old name. */
@@ -52,11 +52,11 @@ export interface FieldChange<Old, New, Renamed, Added extends keyof New, Removed
   readonly up?: (value: Old, convert: Convert) => NoInfer<Computed<Old, New, Renamed[keyof Renamed] | Added>>
   /** Converts a new value to the old type. */
   readonly down?: (value: New, convert: Convert) => NoInfer<Computed<New, Old, keyof Renamed | Removed>>
-  /** Says what `up` loses on purpose. Without it, a peer refuses the upgrade if `down` cannot restore a converted entry. */
+  /** Describes the data that `up` discards on purpose. Without this field, a peer refuses the upgrade if `down` cannot restore a converted entry. */
   readonly loses?: string
 }
 
-/** A converter must return each field that only `To` has. It may pass a nested object on in its type of `From`. */
+/** The return type of a converter. It must include each field that only `To` has. A nested object may keep its type from `From`. */
 type Computed<From, To, Explained> = {
   readonly [Key in keyof To as Exclude<Key, keyof Declared<From> | Explained>]: To[Key]
 } & {
@@ -69,7 +69,7 @@ type Computed<From, To, Explained> = {
 /** An object's type without its index signature. */
 type Declared<T> = { [Key in keyof T as string extends Key ? never : Key]: T[Key] }
 
-/** Whether a validator shows the fields of one object, and is no union, list, record or `json<T>()`. */
+/** Whether a validator describes a single object with known fields, rather than a union, a list, a record or `json<T>()`. */
 type HasFields<Type extends StandardSchemaV1, T = Value<Type>, Whole = T> = keyof Type extends '~standard'
   ? false
   : T extends readonly unknown[] | Date | Uint8Array | string | number
@@ -81,8 +81,9 @@ type HasFields<Type extends StandardSchemaV1, T = Value<Type>, Whole = T> = keyo
       : false
 
 /**
- * Says how a type of the old version becomes a type of the new one, and back. Instar applies the change wherever the old contract has
- * `from` and the new one has `to`, and to the stored data. Pass the validators that the contracts use, because a copy is another type.
+ * Declares how a type of the old version converts to a type of the new version, and back. Instar applies the change wherever the old
+ * contract has `from` and the new one has `to`, and to the stored data. Pass the same validator objects that the contracts use, because a
+ * copy counts as a different type.
  */
 export function change<
   Old extends StandardSchemaV1,
@@ -102,10 +103,10 @@ export function change<
 }
 
 /**
- * The types of the stored JSON values. A name is a sublevel, a key, or the beginning of keys up to a `/`. Nested sublevels are joined by
- * `/`, and `*` stands for any text without `/`. The longest matching name counts.
+ * The types of the stored JSON values, by name. A name is a sublevel, a key, or a key prefix up to a `/`. Nested sublevels are joined by
+ * `/`, and `*` stands for any text without `/`. The longest matching name applies.
  *
- * Give the old type, or the old and the new one.
+ * Each value is the old type, or a pair of the old and the new type.
  */
 export type StoredTypes = Readonly<
   Record<string, StandardSchemaV1 | readonly [old: StandardSchemaV1, next: StandardSchemaV1]>

@@ -25,20 +25,21 @@ export interface ObjectContext<Config = unknown> {
    */
   readonly signal: AbortSignal
   /**
-   * Who makes the call: the peer id of a member, `token:<name>` for a client with a token, or `timerCaller`. A caller without a credential
-   * is `public:<its peer id>`, `http:(public)` or `http:(local)`.
+   * The identity of the caller: the peer id of a member, `token:<name>` for a client with a token, or `timerCaller`. A caller without a
+   * credential is `public:<its peer id>`, `http:(public)` or `http:(local)`.
    */
   readonly caller: string
   /** The id of this peer. `ctx.peer` and `ctx.after` accept it like any other id. */
   readonly id: string
   /**
-   * True while a shadow method repeats a command of another version. Skip outside effects then, such as a webhook. In a twin's shadow,
-   * {@link after}, {@link setTimer} and {@link clearTimer} do nothing, because the original command has made these calls.
+   * True while a shadow method repeats a command of another version. The code should then skip external effects, such as a webhook. In a
+   * twin's shadow, {@link after}, {@link setTimer} and {@link clearTimer} do nothing, because the original command has already made these
+   * calls.
    */
   readonly isShadow: boolean
   /**
-   * Returns a header of the HTTP request, whatever the case of `name`. All versions and all steps of a flow read the same values. Callers
-   * that do not use HTTP have no header but `traceparent`. The class must declare `headers: true`.
+   * Returns a header of the HTTP request, with `name` matched case-insensitively. All versions and all steps of a flow read the same
+   * values. Callers that do not use HTTP have no header but `traceparent`. The class must declare `headers: true`.
    */
   header(name: string): string | undefined
   /**
@@ -47,7 +48,8 @@ export interface ObjectContext<Config = unknown> {
    */
   setHeader(name: string, value: string): void
   /**
-   * Sends an HTTP caller to this URL, by the rules of {@link setHeader}. The method goes on, and subscribers and other callers get its result.
+   * Redirects an HTTP caller to this URL. The rules of {@link setHeader} apply. The method continues, and subscribers and non-HTTP callers
+   * get its result.
    *
    * @param status default: 303, after which a browser loads the URL with GET
    */
@@ -74,18 +76,18 @@ export interface ObjectContext<Config = unknown> {
   /** Returns a UUID of version 4 from the stream of {@link random}. */
   randomUUID(): string
   /**
-   * Returns a stub for the object of another peer. Its calls reach a version that serves `contract` (R2). A class must
-   * declare each contract but its own in `calls`, also for {@link after} and {@link setTimer}.
+   * Returns a stub for the object of another peer. Its calls reach a version that serves `contract` (R2). A class must list every contract
+   * except its own in `calls`. That also applies to {@link after} and {@link setTimer}.
    *
    * - A query can only call queries.
-   * - A flow can call all methods. A call that it has begun goes on after the flow has ended, until the deadline or a switch.
+   * - A flow can call all methods. A call that the flow has started continues after the flow has ended, until the deadline or a switch.
    * - A command cannot call other peers, because commands that wait for each other could deadlock (§9). Such a call fails with
-   * `OutgoingCallInCommand`. Use {@link after}, or make the method a flow.
+   *   `OutgoingCallInCommand`. Use {@link after}, or make the method a flow.
    */
   peer<C extends Contract>(peer: string, contract: C): StubOf<C>
   /**
    * Sends calls to another peer after this command has committed. If the command fails, the calls are never sent. The receiver runs each
-   * call once, in the order in which this object made them (§9, §12). The command cannot see the answers. Refused calls are logged and
+   * call once, in the order in which this object made them (§9, §12). The command cannot see the results. Refused calls are logged and
    * counted.
    *
    * @throws CallError `Busy` if too many calls are waiting to be sent. Do not catch this error, so that the caller retries.
@@ -122,5 +124,8 @@ export interface SimulationContext<Delegate extends Contract, Config = unknown> 
   readonly delegate: DelegateOf<Delegate>
 }
 
-/** Node's `Buffer`. A page imports this package with its contract, and compiles without the types of Node. */
+/**
+ * The type of Node's `Buffer`, or `Uint8Array` where Node's types are missing. Web pages import this package with their contract, and
+ * compile without those types.
+ */
 type NodeBuffer = typeof globalThis extends { Buffer: { isBuffer(value: unknown): value is infer B } } ? B : Uint8Array

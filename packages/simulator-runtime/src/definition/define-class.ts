@@ -15,19 +15,19 @@ export type Initialize = (state: StateView) => void | Promise<void>
  */
 export type ReadEntry = (entry: MappedEntry) => void | Promise<void>
 
-/** What a class has to do with other contracts than its own. */
+/** The options that relate a class to other contracts and to earlier upgrades. */
 export interface ClassRelations {
   /** The other contracts that the class calls. Peers keep serving them while a member runs this class. */
   readonly calls?: readonly DeclaredCall[]
-  /** Mended copies of earlier upgrades (`defineUpgrade`). Their past simulation objects replace those that peers still serve. */
+  /** Corrected copies of earlier upgrades (`defineUpgrade`). Their past simulation objects replace those that peers still serve. */
   readonly simulations?: ReadonlyArray<{ readonly instar: 'upgrade' }>
 }
 
-/** The option by which a class learns that its members have changed. */
+/** The option that notifies a class when the members of the network change. */
 export interface MemberOptions<C extends Contract = Contract> {
   /**
-   * A command or flow without arguments. It runs like a timer with `anyVersion`: at the first start, and after the ids, labels or groups of
-   * the members have changed, in this class or in a class of `calls`.
+   * The name of a command or flow without arguments. It runs at the first start, and whenever the ids, labels or groups change among the
+   * members of this class or of a class in `calls`. It runs like a timer with `anyVersion`.
    */
   readonly onMembersChanged?: {
     [M in keyof TimersOf<C>]: TimersOf<C>[M] extends () => void ? M : never
@@ -65,7 +65,10 @@ export interface ClassDefinition<C extends Contract = Contract> extends ConfigOp
   readonly directory?: object
   /** Present if the class was defined with `defineProgram`. */
   readonly program?: ProgramDefinition
-  /** Only the build reads this. The stack of `callSite` shows the file to which `folder` is relative. */
+  /**
+   * The folder of the web page's files. Only the build reads this field. `folder` is relative to the source file that the stack trace of
+   * `callSite` shows.
+   */
   readonly assets?: { readonly folder: string; readonly callSite: Error }
 }
 

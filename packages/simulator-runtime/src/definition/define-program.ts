@@ -107,7 +107,7 @@ export function programClass(contract: Contract): ClassDefinition['implementatio
   return Program
 }
 
-/** Returns a validator of the configuration that demands these values. */
+/** Returns a configuration validator that requires the values in `names`, and also passes on those in `optional`. */
 export function requiring(names: readonly string[], optional: readonly string[] = []): StandardSchemaV1 {
   const validate = (values: unknown): StandardSchemaV1.Result<unknown> => {
     const entries = [...names, ...optional]

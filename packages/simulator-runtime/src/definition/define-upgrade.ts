@@ -57,15 +57,18 @@ interface UpgradeEnds<From extends Contract, To extends Contract> {
   readonly verify?: Verify
   /** How the peer decides whether the trial is successful (§15). */
   readonly health?: HealthInit<To>
-  /** The data that the upgrade removes on purpose, by name, as with `--drops`. Any other loss stops the release before its switch (R28). */
+  /** The names of the data that the upgrade removes on purpose, as with `--drops`. Any other data loss stops the release before its switch (R28). */
   readonly drops?: readonly string[]
 }
 
 /** An upgrade whose two direct simulation objects, transform and reverse transform are derived from its changed types. */
 export interface DerivedUpgradeInit<From extends Contract, To extends Contract> extends UpgradeEnds<From, To> {
-  /** One `change(…)` for each type that differs. New methods, new optional fields and wider arguments need none. */
+  /** One `change(…)` for each type that differs. New methods, new optional fields and arguments that accept more values need no change. */
   readonly changes: readonly Change[]
-  /** The stored types. A class must have this option, even if nothing changes there. All other entries are copied unchanged. */
+  /**
+   * The types of the stored entries. An upgrade of a class needs this option, even if no stored type changes. Entries that it does not name
+   * are copied unchanged.
+   */
   readonly stored?: StoredTypes
   /** The new name of each renamed method, by its old name. */
   readonly renamed?: { readonly [M in keyof From['methods']]?: keyof To['methods'] }
@@ -219,7 +222,7 @@ function deriveCode<From extends Contract, To extends Contract>(from: From, init
 
 type KindOption = 'changes' | 'stored' | 'renamed' | 'twin' | 'transform' | 'reverse'
 
-/** Refuses options that would have no effect, and a derived upgrade that says nothing about the stored data. */
+/** Refuses options that would have no effect, and a derived upgrade that does not declare how its stored data is converted. */
 function assertOneKind(init: { readonly to: ClassDefinition } & Partial<Record<KindOption, unknown>>): void {
   const { to, changes, stored, renamed, twin, transform, reverse } = init
   if (changes === undefined) {

@@ -12,7 +12,7 @@ export interface EntriesTransform {
   readonly entries: EntryTransform
   /** Called for each entry of the future simulation object's state. Use it to carry over data that only the new version stores. */
   readonly futureEntries?: EntryTransform
-  /** Leaves the initial state of the new class out, so that an initial entry which the old class has deleted does not return. */
+  /** Starts the new state empty, without the new class's initial state. An initial entry that the old class has deleted then does not reappear. */
   readonly startsEmpty?: boolean
 }
 

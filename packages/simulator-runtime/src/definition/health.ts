@@ -23,8 +23,8 @@ export interface HealthInit<To extends Contract> {
    */
   readonly onFailure?: 'back' | 'hold'
   /**
-   * The minimum number of answered calls before the peer judges the error rate. If the version has callers, the trial cannot succeed with
-   * fewer calls. Default: 20.
+   * The minimum number of completed calls before the peer evaluates the error rate. If the version has callers, the trial cannot succeed
+   * with fewer calls. Default: 20.
    */
   readonly minCalls?: number
   /** The trial fails if the error rate is more than this many percentage points higher than before the upgrade. Default: 5. */
@@ -43,7 +43,7 @@ export interface HealthInit<To extends Contract> {
     readonly everyMs?: number
     /** A probe call that takes longer than this counts as missed. Default: 2 seconds. */
     readonly timeoutMs?: number
-    /** The trial fails after this many missed answers in a row. Default: 3. */
+    /** The trial fails after this many missed probe calls in a row. Default: 3. */
     readonly missesMax?: number
   }
   /**

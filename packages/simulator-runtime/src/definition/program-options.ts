@@ -12,8 +12,9 @@ export interface ProgramOptions {
   /** The command that starts the program. The program must stay in the foreground, and listen on its endpoints: by default `127.0.0.1:{port}`. */
   readonly run: readonly string[]
   /**
-   * The health check for the start, the trial and the watchdog. It is a path that answers GET with a 2xx status, `'grpc'` for gRPC's
-   * health service, or a command that exits with 0. The default `'port'` only runs the checks of the endpoints. An open port alone cannot detect a frozen program.
+   * The health check used at startup, during the trial and by the watchdog. It is a path that responds to GET with a 2xx status, `'grpc'`
+   * for gRPC's health service, or a command that exits with 0. The default `'port'` only runs the checks of the endpoints. An open port
+   * alone cannot detect a frozen program.
    */
   readonly ready?: string | readonly string[]
   /** The names of the values that the operator must set with `instar service config --set`. The program also gets them as environment variables. */
@@ -25,7 +26,10 @@ export interface ProgramOptions {
   readonly endpoints?: Program['endpoints']
   /** The contracts of other programs that this one calls through `{members}`. Peers keep serving them while a member runs this program. */
   readonly calls?: readonly DeclaredCall[]
-  /** Gives the program a network of its own, into which only its endpoints lead. Peers need a sandbox and `pasta` for that. Default: false. */
+  /**
+   * Runs the program in its own network namespace, where only its endpoints are reachable from outside. Peers need a sandbox and the tool
+   * `pasta` for that. Default: false.
+   */
   readonly privateNetwork?: boolean
   /**
    * Whether a rehearsal (a dry run of the upgrade) starts the program on a copy of the data, while the real program keeps running. Pass a
@@ -46,30 +50,36 @@ export interface ProgramOptions {
   /** How long `ready` and `caughtUp` must keep passing before the member counts as up. Default: 10 seconds for a replicated program. */
   readonly caughtUpMs?: number
   /**
-   * A check that fails while the program has work in progress, such as a backup or a migration in the background. It is a path or a
-   * command. The next release waits for it, but a rollback or a repair does not.
+   * A check that fails while the program has work in progress, such as a backup or a background migration. It is an HTTP path or a command.
+   * The next release waits until the check passes, but a rollback or a repair does not.
    */
   readonly settled?: string | readonly string[]
   /**
-   * Whether this release may run at the same time as the one before it. A peer then starts it beside that one, so callers do not wait.
-   * docs/operating/program-data.md lists the conditions. Default: false.
+   * Whether this release may run at the same time as the previous one. A peer then starts the new release before it stops the old one, so
+   * callers do not wait. docs/operating/program-data.md lists the conditions. Default: false.
    */
   readonly overlap?: boolean
-  /** How long the program may take to end after SIGTERM, before the peer kills it. Default: 10 seconds. */
+  /** How long the program may take to exit after SIGTERM, before the peer kills it. Default: 10 seconds. */
   readonly stopMs?: number
   /** How long the program may take to become ready. Default: 60 seconds. */
   readonly readyMs?: number
-  /** The folders and databases in which the program keeps data besides `{data}`, by name. Each operator binds them. */
+  /** The folders and databases in which the program keeps data besides `{data}`, by name. Each operator chooses their locations. */
   readonly volumes?: Program['volumes']
-  /** A folder in `files` with one executable file for each step. A peer runs the steps that its data lacks; see docs/authoring/data-migrations.md. */
+  /**
+   * A folder in `files` with one executable file for each migration step. A peer runs the steps that have not yet been applied to its data;
+   * see docs/authoring/data-migrations.md.
+   */
   readonly migrations?: string
-  /** A command that runs at each upgrade after the steps, and before the first start on new data. It must keep its own record of what it has done. */
+  /**
+   * A command that runs at each upgrade after the migration steps, and before the first start on new data. The peer does not track its
+   * progress, so the command must record what it has done.
+   */
   readonly onUpgrade?: readonly string[]
   /** A command that runs after the data was restored, before the program starts. */
   readonly afterRestore?: readonly string[]
-  /** Environment variables. Their values can have the placeholders of a command. */
+  /** Environment variables. Their values can contain the same placeholders as a command, such as `{data}`. */
   readonly env?: Readonly<Record<string, string>>
-  /** The further processes of the program, by name. All processes share one snapshot, one trial and one rollback. */
+  /** The additional processes of the program, by name. All processes share one snapshot, one trial and one rollback. */
   readonly processes?: Readonly<Record<string, ProcessOptions>>
   /** The name of the main process, which `run` starts. Default: `main`. */
   readonly name?: string
@@ -77,12 +87,12 @@ export interface ProgramOptions {
   readonly after?: readonly string[]
 }
 
-/** Describes a further process of a program. One without `files` has the files and the environment of the main process. */
+/** Describes an additional process of a program. A process without `files` uses the files and the environment of the main process. */
 export interface ProcessOptions
   extends
     Pick<ProgramOptions, 'run' | 'ready' | 'env' | 'after' | 'stopMs' | 'readyMs'>,
     Partial<Pick<ProgramOptions, 'files'>> {
-  /** Whether the process runs to its end at each start of the program. It must exit with 0 within `readyMs`. */
+  /** Whether this is a one-shot process, which runs to completion at each start of the program. It must exit with 0 within `readyMs`. */
   readonly once?: boolean
 }
 

@@ -15,8 +15,8 @@ export interface ReverseInit {
    */
   readonly loses: string
   /**
-   * Methods of the old version whose answers may differ after a rollback. `instar upgrade check` verifies that all other methods answer as
-   * before. Default: none.
+   * Methods of the old version whose results may differ after a rollback. `instar upgrade check` verifies that all other methods return the
+   * same results as before. Default: none.
    */
   readonly changes?: readonly string[]
 }
@@ -43,7 +43,10 @@ export interface ReverseEntries {
   readonly entries: ReverseEntry
   /** Called for each entry of the past simulation object's state. This restores data that the new object does not have. */
   readonly pastEntries?: ReverseEntry
-  /** Promises that `entries` writes each entry that loses data to `aside`. By default, the peer sets the whole new state aside. */
+  /**
+   * Set this if `entries` itself writes every entry that loses data to `aside`, where the peer keeps it for the operator. By default, the
+   * peer keeps the whole new state.
+   */
   readonly setsAside?: boolean
 }
 
@@ -56,7 +59,7 @@ export interface ReverseEntryStates {
   /** The state of the simulation object that has served the old version during the trial. Empty if there was none. */
   readonly pastState: MappingReads
   readonly oldState: MappingWrites
-  /** The entries that the peer sets aside for its operator. Used only with `setsAside`. */
+  /** Takes the entries that lose data in the rollback, which the peer keeps for its operator. Used only with `setsAside`. */
   readonly aside: MappingWrites
 }
 

@@ -11,7 +11,7 @@ export type Encoding =
   | {
       readonly name: string
       readonly format: 'buffer' | 'view' | 'utf8'
-      /** Returns the key or value in the form that `format` names. */
+      /** Encodes a key or value into the format that `format` names. */
       encode(data: never): unknown
       /** Reverses `encode`. */
       decode(data: never): unknown
@@ -30,7 +30,7 @@ export interface RangeOptions<K> {
   readonly lt?: K
   readonly lte?: K
   readonly reverse?: boolean
-  /** The largest number of entries. If it is negative or absent, there is no limit. */
+  /** The maximum number of entries. If it is negative or absent, there is no limit. */
   readonly limit?: number
 }
 

@@ -3,7 +3,7 @@ import { counterpartIn, isGrpcStream, type GrpcSide } from '../contract/grpc.js'
 import type { SimulationContext } from './context.js'
 import type { SimulationClass } from './simulation.js'
 
-/** For each route of one version, a function that answers it by calling the routes of the other version. */
+/** For each route of one version, a function that serves it by calling the routes of the other version. */
 export type Translators<Serves extends Contract, Delegate extends Contract> = {
   readonly [M in keyof Serves['methods']]: (
     request: Parameters<ObjectOf<Serves>[M]>[0],
@@ -59,7 +59,10 @@ export function translate<Serves extends Contract, Delegate extends Contract, Gi
   return Translator as never
 }
 
-/** Returns a method that has the effect of piping. It runs only if a version nearer to the program translates the call. */
+/**
+ * Returns a method that forwards a gRPC call by re-encoding its messages, with the same effect as piping the bytes. It runs only if a
+ * version nearer to the program translates the call.
+ */
 function passing({ grpc: own }: Method, name: string, { grpc: other }: Method) {
   const convert = (message: unknown, from?: GrpcSide, to?: GrpcSide): unknown =>
     from && to?.decode(from.encode(message))

@@ -14,21 +14,27 @@ import { entryByEntry, runTransform, viewOf, type TransformWork } from './transf
 
 export interface ApplyPlanInit extends RecordInit, Pick<HostRuntimeInit, 'onProgress'> {
   readonly code: LoadedCode
-  /** Lets a rehearsal check the result of each change. The next change waits for it. */
+  /** Called after each change of the state's version, so that a rehearsal can check the result. The next change waits for this callback. */
   readonly onChanged?: (change: StateChange) => Promise<void>
-  /** Lets a rehearsal count the entries after each transform of an upgrade, while its states still exist. It skips a twin's mapping. */
+  /**
+   * Called after each transform of an upgrade, while its input and output states still exist, so that a rehearsal can count their entries.
+   * It is not called for a twin's mapping.
+   */
   readonly onTransformed?: ((transformed: Transformed) => Promise<void>) | undefined
 }
 
-/** The spaces that one transform has read and built. */
+/** The key spaces of one finished transform: `old` held its input, and `made` holds its output. */
 export interface Transformed {
   readonly old: string
   readonly made: Made
-  /** Undefined for a transform in one piece. */
+  /** The converter of an entry-by-entry transform. Undefined if the transform is a single function over the whole state. */
   readonly run: MappingRun | undefined
 }
 
-/** Brings the state of a class to the versions that a plan serves, and returns its record. After a kill, the next call continues (R13). */
+/**
+ * Upgrades or rolls back the state of a class until it matches the host plan, and returns its `meta` record. If the process is killed, the
+ * next call continues the work (R13).
+ */
 export async function applyPlanToState(init: ApplyPlanInit): Promise<StateMeta> {
   let stored = (await readRecord(init)) ?? (await beginState(init))
   for (const change of changesOf(init, stored, init.code.reverse)) {
@@ -55,11 +61,11 @@ async function beginState(init: ApplyPlanInit): Promise<StoredMeta> {
   return writeRecord(init, first, layer)
 }
 
-/** Builds the new state of one change, while calls wait. */
+/** Builds the new state for one upgrade or reverse transform. Calls are paused meanwhile. */
 async function transform(init: ApplyPlanInit, change: StateChange, made: Made, recorded: StateMeta): Promise<void> {
   const { db, plan, signal } = init
   const { from, to, step } = change
-  // Without this, the disk could fill up with one state for each step and each attempt.
+  // Delete unused states first. Otherwise each step and each failed attempt would leave a state behind, and the disk could fill up.
   const named = spacesOf(recorded)
   await deleteOtherSpaces(db, space => named.has(space), { signal, pause: () => Promise.resolve() })
   const name = `version ${to.current} of ${plan.className}`
@@ -73,7 +79,7 @@ async function transform(init: ApplyPlanInit, change: StateChange, made: Made, r
     )
 }
 
-/** Runs the transforms of one step. No record names the states between them, so they are deleted like those of a failed attempt. */
+/** Runs the transforms of one upgrade step in order. The `meta` record never lists their intermediate states, so the cleanup later deletes them. */
 async function upgrade(
   init: ApplyPlanInit,
   step: UpgradeStep,

@@ -1,6 +1,6 @@
-// Lists the changes that bring a state to the version of a plan: upgrades, reverse transforms, or a return to an older state. The caller
-// builds each new state beside the old one, and then records the change in one synced batch. After a kill before that batch, the next start
-// repeats the change. After it, the next start continues with the following one (R13).
+// Lists the changes that bring a state to the version of a host plan: upgrades, reverse transforms, or a return to an older state. The
+// caller builds each new state beside the old one, and then records the change in one synced batch. If the process is killed before that
+// batch, the next start repeats the change. If it is killed afterwards, the next start continues with the following change (R13).
 
 import {
   defined,
@@ -26,25 +26,28 @@ import { prefixRange } from '../state/view.js'
 import { withNewHistory } from '../watch/history.js'
 import { BuildAccess } from '../build/build-access.js'
 
-/** The spaces that an upgrade builds: for the object, and for the simulation object of the old version. */
+/** The names of the key spaces that an upgrade fills: one for the new object, and one for the simulation object of the old version. */
 export interface Made {
   readonly object: string
   readonly past: string
 }
 
-/** One change of a state's version. */
+/** One step that moves the stored state to another version: an upgrade or a rollback. */
 export interface StateChange {
   readonly from: StateMeta
   readonly to: StateMeta
-  /** Absent for a return to a state that exists. */
+  /** The upgrade or reverse transform to run. Absent for a rollback to a state that already exists. */
   readonly step?: UpgradeStep | ReverseStep
-  /** The spaces that the caller must build. Absent if the state of `to` exists already. */
+  /** The key spaces that the caller must fill. Absent if the state of the target version already exists. */
   readonly made?: Made | undefined
-  /** Writes the record, and returns it. Call it before you ask for the next change. */
+  /** Stores the new `meta` record, and returns it. Call this method before you take the next change from the generator. */
   record(more?: Pick<StateMeta, 'traces'>): Promise<StoredMeta>
 }
 
-/** Yields nothing if the state has the plan's version. @throws InstarError HostFailed if the plan does not lead from the state's version */
+/**
+ * Yields the upgrades or rollbacks that bring the stored state to the plan's version. Yields nothing if the state already has that version.
+ * @throws InstarError HostFailed if the plan has no path from the state's version
+ */
 export function* changesOf(
   init: RecordInit,
   stored: StoredMeta,
@@ -59,8 +62,8 @@ export function* changesOf(
 }
 
 /**
- * Only the last record changes the current version, so the peer never serves a version in between. The other records only note the progress,
- * and the old version can go on if the upgrade is given up (§14).
+ * Yields one change for each upgrade step. Only the last step changes the current version, so the peer never serves an intermediate
+ * version. Earlier steps only store a checkpoint, so the old version can keep running if the upgrade is abandoned (§14).
  */
 function* upgrades(init: RecordInit, { className, meta: { walked, ...start } }: StoredMeta): Generator<StateChange> {
   const { plan, nowMs } = init
@@ -75,7 +78,7 @@ function* upgrades(init: RecordInit, { className, meta: { walked, ...start } }: 
       now = await withRollback(init, from, to)
       if (step !== steps.at(-1))
         return writeRecord(init, { className, meta: { ...start, walked: { className: plan.className, meta: now } } })
-      // The operator can restore the old state. With a copy for the rollback, it is listed at the commit.
+      // Retain the old state, so that the operator can restore it. If the rollback mode is `copy`, this happens later, at the commit.
       const meta = plan.rollback?.by === 'copy' ? now : keepObject(now, start, nowMs)
       return writeRecord(init, { className: plan.className, meta })
     }
@@ -83,7 +86,7 @@ function* upgrades(init: RecordInit, { className, meta: { walked, ...start } }: 
   }
 }
 
-/** Whether the progress of an interrupted upgrade still fits the plan's steps and its rollback. */
+/** Whether an interrupted upgrade can resume from its checkpoint. The checkpoint must still match the plan's steps and its rollback mode. */
 function canResume({ steps, rollback }: HostPlan, from: number, { current, chainId, before }: StateMeta): boolean {
   const isOnTheWay = steps.slice(0, -1).some(step => step.to === current && step.chainId === chainId)
   const isSameRollback = before?.current === (rollback?.by === 'copy' ? rollback.to : undefined)
@@ -93,7 +96,7 @@ function canResume({ steps, rollback }: HostPlan, from: number, { current, chain
 function afterUpgrade(init: RecordInit, step: UpgradeStep, from: StateMeta): Pick<StateChange, 'to' | 'made'> {
   const { prepared, isNew: _wasNew, ...meta } = from
   const { transform, program, fromRevision, toRevision } = step
-  // A twin has usually built its state when the peer began to serve the new version (§8).
+  // In a twin upgrade, the new state usually exists already. It was built when the peer began to serve the new version (§8).
   const twin = transform === 'mapping' ? upgraded(meta, step) : undefined
   if (twin !== undefined) return { to: twin }
   const generation = meta.generation + 1
@@ -101,7 +104,8 @@ function afterUpgrade(init: RecordInit, step: UpgradeStep, from: StateMeta): Pic
   // The previous host has built this state in advance, and no call has changed anything since.
   const isPrepared = transform === 'entries' && prepared?.chainId === step.chainId
   const made = isPrepared ? prepared : { object: name('object', toRevision), past: name('past', fromRevision) }
-  // A program gets a new state even without a migration, because it may change its files and then fail. A cluster member never does.
+  // A program gets a new state even without a migration, because it may change its files and then fail. A program that replicates its data
+  // in its own cluster never gets a new state.
   const isNew = program === undefined ? transform !== 'none' : program.replicated !== true
   const isSameContract = fromRevision === toRevision
   const { [String(toRevision)]: used, ...future } = meta.spaces.future
@@ -117,7 +121,10 @@ function afterUpgrade(init: RecordInit, step: UpgradeStep, from: StateMeta): Pic
   return { to, made: isNew && !isPrepared ? made : undefined }
 }
 
-/** Adds the copy for a rollback. An upgrade through several versions keeps the copy from before its first step. */
+/**
+ * If the rollback mode is `copy`, adds the state from before the upgrade to the record. A multi-version upgrade keeps the state from before
+ * its first step.
+ */
 async function withRollback(init: RecordInit, from: StateMeta, { before: _old, ...to }: StateMeta): Promise<StateMeta> {
   const { rollback } = init.plan
   if (rollback?.by !== 'copy') return to
@@ -125,7 +132,7 @@ async function withRollback(init: RecordInit, from: StateMeta, { before: _old, .
   return { ...(await copyStatesForRollback(init, to, before.spaces)), before }
 }
 
-/** Each version's reverse transform builds the state of the version before (§8). */
+/** Yields one change for each reverse transform of a rollback. Each builds the state of the previous version (§8). */
 function* reverses(
   init: RecordInit,
   start: StateMeta,
@@ -153,7 +160,10 @@ function* reverses(
   if (now.current !== plan.object.version) throw missingUpgrade(now.current, plan)
 }
 
-/** The old version takes the present state over, or gets the copy from before the upgrade. */
+/**
+ * Returns the change for a rollback without a transform. The old version either reuses the current state, or gets the copy from before the
+ * upgrade.
+ */
 function returnOf(init: RecordInit, from: StateMeta): StateChange {
   const { className, object, rollBack, undoneExtensions } = init.plan
   const { before, ...meta } = rollBack === 'copy' ? withCopyFor(from, object) : from
@@ -190,8 +200,8 @@ function missingUpgrade(current: number, { object }: HostPlan): InstarError {
 }
 
 /**
- * Returns the writes that make an object's pending work match a restored copy of its state. They put its timers, and the calls that it has
- * queued for itself, back as they were before the upgrade.
+ * Returns the writes that reset an object's timers, and the calls that it has queued for itself, to their values before the upgrade. They
+ * then match the restored copy of its state.
  */
 async function undoneWork(db: Database, meta: StateMeta): Promise<Layer> {
   const prefix = prefixOf(undoSpaceOf(meta))

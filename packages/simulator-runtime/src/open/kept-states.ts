@@ -3,7 +3,7 @@ import { listSpaces } from '../state/spaces.js'
 
 type ReplacedState = Omit<KeptState, 'generation' | 'sinceMs'>
 
-/** Returns the fields of a record that belong to one state, and go with it into a snapshot and back. */
+/** Returns the fields of the `meta` record that describe one version's state. They are saved with a backup of that state, and restored with it. */
 export function ownFieldsOf({ current, chainId, revision, spaces, steps, isNew }: ReplacedState): ReplacedState {
   return { current, chainId, revision, spaces, ...defined({ steps, isNew }) }
 }
@@ -18,12 +18,15 @@ export function keep(meta: StateMeta, left: ReplacedState, sinceMs: number): Sta
   return { ...meta, kept: [...(meta.kept ?? []), state].slice(-keptMax) }
 }
 
-/** Makes the newest retained state of a version the copy for a rollback again. A revert needs this, because the commit has released the copy. */
+/**
+ * Makes the newest retained state of a version the target of a rollback (`meta.before`). A revert needs this, because the commit has moved
+ * that state to the list of retained states.
+ */
 export function withCopyFor(meta: StateMeta, { chainId }: HostPlan['object']): StateMeta {
   const { kept = [] } = meta
   const found = kept.findLast(each => each.chainId === chainId)
   if (meta.before !== undefined || found === undefined) return meta
-  // Only an upgrade with the rollback mode `copy` has copied the states of its simulation objects.
+  // Fall back to the current states of past simulation objects. Only an upgrade with the rollback mode `copy` has kept the old ones.
   const spaces = { ...found.spaces, past: { ...meta.spaces.past, ...found.spaces.past } }
   const before = { ...ownFieldsOf(found), spaces }
   return { ...meta, before, kept: kept.filter(each => each !== found) }
@@ -65,8 +68,9 @@ export function futureBundlesOf({ future }: HostPlan): StateMeta['futureBundles'
 }
 
 /**
- * Drops the state of a future simulation object if the plan has another module for its contract. Otherwise a twin could take an empty state
- * for its finished one. The states of later contracts are dropped too, because they were built on the dropped state.
+ * Drops the state of a future simulation object if the plan has different code for it than the code that wrote the state. Otherwise a twin
+ * could mistake an empty state for its finished state. The states of later contracts are dropped too, because they were built on the
+ * dropped state.
  */
 export function withoutStatesOfOtherCode(meta: StateMeta, { future, steps }: HostPlan): StateMeta {
   const upgrades = steps.filter(step => step.from >= meta.current && step.toRevision !== step.fromRevision)
@@ -90,7 +94,7 @@ export function withoutStatesOfOtherCode(meta: StateMeta, { future, steps }: Hos
  */
 export function dormantStates({ spaces }: StateMeta, { past, steps, rollback }: HostPlan): StateSpaces['past'] {
   if (rollback?.by !== 'transform' || past.length > 0) return {}
-  // The version directly before needs no such state, because the rollback makes it the object.
+  // The previous version needs no simulation state, because the rollback makes that version the object again.
   const { [String(steps.at(-1)?.fromRevision)]: _target, ...older } = spaces.past
   return older
 }

@@ -1,5 +1,5 @@
-// The timers and queued calls of an extension or a derived upgrade name its contract, which peers may never serve again after a rollback.
-// Most of these calls need nothing new, so the old contract can take them over.
+// Timers and queued calls name the contract of the version that created them. After the rollback of an extension or a derived upgrade,
+// peers may never serve that contract again. Most of these calls use no new method or field, so they can be converted to the old contract.
 
 import type { FacadeCode } from '../code/facade.js'
 import type { LoadedCode } from '../code/load-code.js'
@@ -16,7 +16,10 @@ import type { RecordInit } from './record.js'
 
 type PendingCall = Pick<Send, 'method' | 'args'>
 
-/** If a change is such a rollback, moves each pending call that the old contract can express to that contract. It is safe to repeat. */
+/**
+ * After the rollback of an extension or a derived upgrade, converts timers and queued calls to the old contract where possible. Does
+ * nothing for other changes. It is idempotent.
+ */
 export async function maybeHandBackPendingCalls(
   { db, plan }: RecordInit,
   code: LoadedCode,
@@ -34,7 +37,7 @@ export async function maybeHandBackPendingCalls(
       const send = decodeSend(value)
       if (send === undefined || !undoneIds.includes(send.contractId ?? '')) continue
       const call = await tryToConvert(convert, send)
-      // A call with a number may have run, and its receiver recognises the repeat only under the same method (§12).
+      // A call that has a sequence number may already have run. Its method must not change, or the receiver would not recognise the retry (§12).
       if (call === undefined || (send.session !== '' && call.method !== send.method)) continue
       layer.entries.set(key, encodeSend({ ...send, ...call, className: plan.className, version, contractId }))
     }
@@ -47,14 +50,17 @@ export async function maybeHandBackPendingCalls(
   if (layer.entries.size > 0) await writeLayerSynced(db, layer)
 }
 
-/** The host no longer loads the extension, so it asks the old validators whether a call needs an addition. */
+/**
+ * Returns a converter that accepts only calls that use nothing that the extension has added. It checks them with the old validators,
+ * because the host no longer loads the extension.
+ */
 function createExtensionConverter({ contract }: FacadeCode): CallConverter {
   const inputs = listInputs(contract)
   return async (method, given) => {
     const args = given as unknown[]
     const result = await inputs.get(method)?.validate(structuredClone(args))
     if (result === undefined || result.issues !== undefined) return undefined
-    // Many validators drop an unknown field without an error.
+    // Many validators drop an unknown field without an error, so also check that validation has lost nothing.
     return findLostItem(args, result.value as unknown[]) === undefined ? { method, args } : undefined
   }
 }
@@ -64,7 +70,7 @@ async function tryToConvert(convert: CallConverter, { method, args }: PendingCal
     const call = await convert(method, decodeValue(args))
     return call && { method: call.method, args: encodeValue(call.args) }
   } catch {
-    // One call must not block the rollback. It keeps its contract.
+    // A call that cannot be converted must not block the rollback, so it stays unchanged.
     return undefined
   }
 }

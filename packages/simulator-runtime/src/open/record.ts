@@ -1,4 +1,5 @@
-// The record `meta` says which version a state has, and which spaces hold it (§10). Classes and programs have the same record.
+// The `meta` record in the database says which version a state has, and which key spaces hold its data (§10). Classes and programs use the
+// same record.
 
 import { defined, InstarError, invariant, type StateMeta, type StateSpaces } from '@instar/core'
 import type { FacadeCode } from '../code/facade.js'
@@ -12,7 +13,7 @@ import { prefixOf, spaceNamer } from '../state/spaces.js'
 import { writeLayerSynced } from '../state/store.js'
 import { dormantStates, futureBundlesOf, keep, retainTwinStates, withoutStatesOfOtherCode } from './kept-states.js'
 
-/** An open state database, and the plan that it must follow. */
+/** An open state database, and the host plan that says which versions it must serve. */
 export interface RecordInit extends Place, Pick<HostRuntimeInit, 'network' | 'plan' | 'random'> {
   readonly signal: AbortSignal
   readonly nowMs: number
@@ -20,7 +21,11 @@ export interface RecordInit extends Place, Pick<HostRuntimeInit, 'network' | 'pl
 
 type Simulations = Pick<LoadedCode, 'past' | 'future'>
 
-/** Returns undefined if there has never been a state. @throws InstarError StateDamaged, WrongNetwork */
+/**
+ * Reads the `meta` record, checks that it belongs to this network, and creates the directory's marker file. Returns `undefined` if there
+ * has never been a state.
+ * @throws InstarError StateDamaged, WrongNetwork
+ */
 export async function readRecord({ db, directory, network }: RecordInit): Promise<StoredMeta | undefined> {
   const stored = await readMeta(db, directory)
   if (stored === undefined) return undefined
@@ -34,7 +39,7 @@ export async function readRecord({ db, directory, network }: RecordInit): Promis
   return stored
 }
 
-/** Stores changes and the record that describes them in one synced batch. */
+/** Stores the `meta` record together with the writes in `layer`, in one synced batch. */
 export async function writeRecord(init: RecordInit, stored: StoredMeta, layer = new Layer()): Promise<StoredMeta> {
   init.signal.throwIfAborted()
   putMeta(layer, stored)
@@ -42,7 +47,10 @@ export async function writeRecord(init: RecordInit, stored: StoredMeta, layer = 
   return stored
 }
 
-/** Returns the record of a new peer. @param space names a state that exists already */
+/**
+ * Returns the first `meta` record of a new peer.
+ * @param space the key space of the object's state, if that state already exists
+ */
 export function firstRecord({ plan, network, random }: RecordInit, space?: string): StoredMeta {
   const { version: current, chainId, revision, record: steps, program } = plan.object
   const isNew = (space === undefined && program?.onUpgrade !== undefined) || undefined
@@ -53,21 +61,21 @@ export function firstRecord({ plan, network, random }: RecordInit, space?: strin
   }
 }
 
-/** Returns the record for a copy of the current state. */
+/** Returns the `meta` record for a copy of the current state. It omits all other states, such as backups and partly built states. */
 export function withoutOtherStates(meta: StateMeta): StateMeta {
   const { before: _before, prepared: _prepared, kept: _kept, walked: _walked, unique: _unique, ...current } = meta
   return current
 }
 
 /**
- * Prepares a record that has the plan's version for calls. With `simulations`, it also gives each of them a state.
- *
- * @throws InstarError StateDamaged or HostFailed if the record does not fit the plan
+ * Makes the `meta` record ready for serving calls, once the state has the plan's version. If `simulations` is given, also creates the
+ * missing states of these simulation objects.
+ * @throws InstarError StateDamaged or HostFailed if the record does not match the plan
  */
 export async function settleRecord(init: RecordInit, simulations: Simulations | undefined): Promise<StoredMeta> {
   const found = await readRecord(init)
   invariant(found !== undefined, 'only a record that exists is settled')
-  // The partial results of an unfinished upgrade become stale as soon as a call is answered.
+  // Drop the partial results of an unfinished upgrade, because they become stale as soon as the host serves a call.
   const { prepared, walked, ...meta } = withoutStatesOfOtherCode(found.meta, init.plan)
   const stored = { ...found, meta }
   assertAgrees(init, stored)
@@ -141,7 +149,7 @@ function count(withdrawn: StateMeta['withdrawn']): number {
   return withdrawn === undefined ? 0 : Object.keys(withdrawn.past).length + Object.keys(withdrawn.future).length
 }
 
-/** Adds the initial states of some code to a layer. */
+/** Runs the `initialize` function of each given object or simulation object, and adds its writes to `layer`. */
 export async function initialize(
   init: RecordInit,
   codes: readonly FacadeCode[],

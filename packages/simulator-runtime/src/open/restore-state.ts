@@ -54,7 +54,7 @@ export async function restoreState({
       kept: rest,
       ...defined({ unique })
     }
-    // Mark all stored answers as undone, so that retries get an error. The restored state may lack the effects of those calls.
+    // Mark all stored responses as undone, so that retries get an error. The restored state may lack the effects of those calls.
     const layer = await undoneAnswers(db, 0)
     const left = { ...stored.meta, spaces: { object: spaces.object, past: {}, future: {} } }
     const marked = markUnique(unmarkUnique(meta, chosen.spaces.object), [spaces.object], left.current)

@@ -47,8 +47,8 @@ function sameKeys(spaces: Readonly<Record<string, string>>, plans: HostPlan['pas
 
 /**
  * Returns the `meta` record after a twin upgrade. Writing this record is the whole upgrade (§8). The new version's simulation object
- * becomes the object, and the old object continues to serve the old version. Both keep their states, so no answer changes (R10) and no data
- * is lost (R22).
+ * becomes the object, and the old object continues to serve the old version. Both keep their states, so no call's result changes (R10) and
+ * no data is lost (R22).
  */
 export function upgraded(meta: StateMeta, step: UpgradeStep): StateMeta | undefined {
   const { [String(step.toRevision)]: built, ...future } = meta.spaces.future
@@ -93,7 +93,10 @@ export function rolledBack(meta: StateMeta, object: ObjectPlan): StateMeta | und
   }
 }
 
-/** Returns the `meta` record after an exact rollback of extensions. The old class gets the object's state, as after a patch. */
+/**
+ * Returns the `meta` record after a lossless rollback of extensions, which only add to a contract. The old class reuses the current state,
+ * as after the rollback of a patch.
+ */
 export function withoutExtensions(meta: StateMeta, object: ObjectPlan): StateMeta | undefined {
   const { revision } = object
   const past = Object.fromEntries(Object.entries(meta.spaces.past).filter(([each]) => Number(each) < revision))

@@ -11,7 +11,7 @@ import { prefixRange, View } from '../state/view.js'
 import { stateError, machineFaultIn } from '../state/database.js'
 import { prefixOf } from '../state/spaces.js'
 
-/** Reads the old state and writes the new one. A conversion entry by entry returns its `MappingRun`. */
+/** A function that reads the old state and writes the new one. An entry-by-entry transform resolves with its `MappingRun`. */
 export type TransformWork = (states: {
   readonly old: OldAccess
   readonly built: BuildAccess
@@ -22,7 +22,10 @@ export function viewOf(access: Access, space: string): View {
   return new View(access, prefixOf(space))
 }
 
-/** Converts all entries while calls are paused. Used if the new state was not built in advance, for example in a multi-version upgrade. */
+/**
+ * Returns a transform that converts all entries while calls are paused. It is used if the new state was not built in advance, for example
+ * in a multi-version upgrade.
+ */
 export function entryByEntry(stateMapping: StateMapping): TransformWork {
   return async ({ old, built }) => {
     const run = new MappingRun({ stateMapping, read: key => old.read(key), built })
@@ -92,7 +95,7 @@ export async function runTransform(
     const run = await Promise.race([work({ old, built, signal: controller.signal }), stopped])
     if (unread !== undefined) throw unread.error
     await built.flush()
-    // An author's transform in one piece can return any value.
+    // Check the type, because an author's whole-state transform can return any value.
     return run instanceof MappingRun ? run : undefined
   } catch (error) {
     const cause = over ?? unread?.error ?? error

@@ -21,7 +21,7 @@ export type DeadLetterSelection = QueuedCallSelection | { readonly all: true }
 /** An operator's request to send dead letters again. */
 export interface DeadLetterRetry {
   readonly target: DeadLetterSelection
-  /** Also sends the calls that may have run. They can then run twice. */
+  /** If true, also resends calls that may already have run. Such a call can then run twice. */
   readonly evenIfRun?: boolean | undefined
 }
 
@@ -36,22 +36,25 @@ export interface RetriedLetters {
 
 /** Counts the dead letters. The counts survive a restart. */
 export interface DeadLetterStats {
-  /** The number of dead letters that need an operator. */
+  /** The number of dead letters that failed to be delivered, and need the operator's attention. */
   readonly undelivered: number
   /** The number of dead letters that their receivers have declined, or that the operator has removed from the outbox. */
   readonly deliberate: number
-  /** The number of undelivered calls that are lost, because the queue was full. */
+  /** The number of undelivered calls that were lost, because the dead-letter queue was full. */
   readonly discarded: number
 }
 
-/** What an operator can do with the dead letters. A change throws InstarError Stopped if the host cannot store it. */
+/** The operator's operations on the dead-letter queue. `retry` and `drop` throw InstarError Stopped if the host cannot store the change. */
 export interface DeadLetterControl {
   readonly stats: DeadLetterStats
-  /** Returns the dead letters in the order of their commands, but the deliberate ones last. */
+  /** Returns the dead letters in the order in which they were queued. Calls that were declined or removed on purpose come last. */
   list(query: QueuedCallQuery): readonly DeadLetter[]
-  /** Moves dead letters to the end of the outbox, in the order of their commands. A deliberate one moves only if its id is given. */
+  /**
+   * Moves dead letters to the end of the outbox, in their original order. A call that was declined or removed on purpose moves only if the
+   * request gives its id.
+   */
   retry(request: DeadLetterRetry): Promise<RetriedLetters>
-  /** Deletes dead letters for good, and returns them. Dropping all of them also resets the count `discarded`. */
+  /** Deletes dead letters permanently, and returns them. Dropping all of them also resets the counter `discarded`. */
   drop(target: DeadLetterSelection): Promise<readonly DeadLetter[]>
 }
 
@@ -59,17 +62,21 @@ interface DeadLetterQueueInit {
   readonly store: Store
   readonly limits: HostRuntimeLimits
   readonly log: HostLog
-  /** Adds a call to the outbox in this batch. Returns the function to call once the batch is stored, or undefined if there is no room. */
+  /**
+   * Adds a call to the outbox as part of the batch `layer`. Returns a function to call once the batch is stored, or `undefined` if the
+   * outbox is too full.
+   */
   readonly requeue: (send: StoredSend, id: string, layer: Layer) => (() => void) | undefined
 }
 
 const discardedKey = 'l!discarded'
 
 /**
- * Keeps the calls that the outbox has given up (§9). A call moves between the outbox and this queue in one batch.
+ * Stores the calls that the outbox has given up (§9). A call moves between the outbox and this queue atomically.
  *
- * A full queue first evicts its oldest declined letters. It then discards new letters and counts them, so a flood cannot displace an
- * earlier undelivered call. It never makes commands wait, because one dead receiver would then stop the service.
+ * When the queue is full, it first evicts the oldest calls that their receivers have declined. After that it discards new dead letters and
+ * counts them, so that a flood cannot displace an earlier undelivered call. A full queue never blocks commands, because one unreachable
+ * receiver could then stop the service.
  */
 export class DeadLetterQueue implements DeadLetterControl {
   readonly #init: DeadLetterQueueInit
@@ -82,7 +89,7 @@ export class DeadLetterQueue implements DeadLetterControl {
     this.#init = init
   }
 
-  /** Reads the stored descriptions. Returns the highest position that one of their calls had in the outbox, or 0. */
+  /** Loads the metadata of all stored dead letters. Returns the highest outbox position that any of their calls had, or 0. */
   async load(): Promise<number> {
     const { store, log } = this.#init
     const found: StoredLetter[] = []
@@ -159,10 +166,11 @@ export class DeadLetterQueue implements DeadLetterControl {
     return dropped
   }
 
-  /** Returns the result of `requeue`, or why the letter stays. */
+  /** Queues a dead letter again if that is allowed. Returns the callback from `requeue`, or the reason why the dead letter is skipped. */
   #maybeRequeue(letter: DeadLetter, { target, evenIfRun = false }: DeadLetterRetry, layer: Layer) {
     const { id, mayHaveRun } = letter
-    // The operator may have made up for a removed call by hand, and a call that was declined long ago may succeed today.
+    // Retry a removed or declined call only if its id is given. The operator may have done a removed call's work by hand, and a call that
+    // was declined long ago could unexpectedly succeed today.
     if (isDeliberate(letter) && !('ids' in target)) return 'deliberate'
     const record = this.#init.store.read(letterKeys(id).call)
     const send = record && decodeSend(record)
@@ -171,7 +179,7 @@ export class DeadLetterQueue implements DeadLetterControl {
     return this.#init.requeue({ ...send, mayHaveRun }, id, layer) ?? 'noRoom'
   }
 
-  /** Syncs the batch. The operator may make up for a call by hand, so a power loss must not bring its letter back. */
+  /** Stores the batch and syncs it to the disk. The operator may next do a call's work by hand, so a power loss must not restore its dead letter. */
   async #commit(layer: Layer, { length: count }: readonly DeadLetter[], message: string): Promise<void> {
     if (!(await this.#init.store.tryCommitDurably(layer))) throw outboxStopped()
     this.#init.log.info({ count }, message)

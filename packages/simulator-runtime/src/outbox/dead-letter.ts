@@ -5,42 +5,42 @@ import { prefixRange } from '../state/view.js'
 import { idOf, toQueuedCall, type QueuedCall, type Waiting } from './queued-call.js'
 import { orderOf } from './send.js'
 
-/** The reasons for which the outbox gives a call up. docs/operating/service.md explains each. */
+/** The reasons why the outbox stops trying to deliver a call. docs/operating/service.md explains each. */
 const deadLetterCauses = ['error', 'expired', 'unknownOutcome', 'unreadable', 'declined', 'removed'] as const
 
-/** Why the outbox has given a call up. */
+/** Why the outbox has stopped trying to deliver a call. */
 export type DeadLetterCause = (typeof deadLetterCauses)[number]
 
 /** A call that the outbox has given up. The arguments are left out, because they may be private. */
 export interface DeadLetter extends Omit<QueuedCall, 'attempts'> {
   readonly cause: DeadLetterCause
-  /** The start of the last error's text. */
+  /** The message of the last error, truncated. */
   readonly reason?: string
 }
 
-/** The record that describes a dead letter. Its call has a second record, so that a starting host reads no arguments. */
+/** The stored metadata of a dead letter. The call itself is stored in a second record, so that a starting host need not load the arguments. */
 export interface StoredLetter {
   readonly letter: DeadLetter
   /** The position that the call had in the outbox. */
   readonly order: number
-  /** The size of the call's record. */
+  /** The size of the stored call, in bytes. */
   readonly bytes: number
 }
 
-/** The key range of the descriptions. Like the outbox, it lies outside the states that upgrades replace. */
+/** The key range of the dead letters' metadata. It lies outside the object states that upgrades replace, so dead letters survive upgrades. */
 export const letterSpace = prefixRange('l!about!')
 
-/** Returns the keys of a dead letter's two records. */
+/** Returns the database keys of a dead letter's two records: its metadata (`about`) and the call itself. */
 export function letterKeys(id: string): { readonly about: ByteKey; readonly call: ByteKey } {
   return { about: `l!about!${id}`, call: `l!call!${id}` }
 }
 
-/** Whether the receiver's class or the operator has ended the call on purpose. Such a dead letter is not a problem. */
+/** Whether the receiver's class has declined the call, or the operator has removed it. Such a dead letter is not reported as a problem. */
 export function isDeliberate({ cause }: DeadLetter): boolean {
   return cause === 'declined' || cause === 'removed'
 }
 
-/** Describes a call that the outbox gives up. */
+/** Builds the dead letter's metadata for a queued call that the outbox gives up. */
 export function toStoredLetter(waiting: Waiting, cause: DeadLetterCause): StoredLetter {
   const { attempts: _attempts, ...call } = toQueuedCall(waiting)
   const mayHaveRun = call.mayHaveRun || cause === 'unknownOutcome'
@@ -48,13 +48,16 @@ export function toStoredLetter(waiting: Waiting, cause: DeadLetterCause): Stored
   return { letter, order: orderOf(waiting.key), bytes: waiting.bytes }
 }
 
-/** Describes a record of the outbox that this release cannot read. */
+/** Builds the dead letter's metadata for an outbox record that this release of Instar cannot decode. */
 export function toUnreadableLetter(key: ByteKey, bytes: number, nowMs: number): StoredLetter {
   const call = { id: idOf({ key, send: { at: nowMs } }), peer: '', className: '', version: 0, method: '' }
   return { letter: { ...call, queuedMs: nowMs, mayHaveRun: true, cause: 'unreadable' }, order: orderOf(key), bytes }
 }
 
-/** Adds both records of a dead letter to a batch. @param call the record that the call had in the outbox */
+/**
+ * Adds a dead letter's metadata and its call to a batch.
+ * @param call the encoded call, as it was stored in the outbox
+ */
 export function putLetter(layer: Layer, stored: StoredLetter, call: Buffer): void {
   const keys = letterKeys(stored.letter.id)
   layer.entries.set(keys.about, encodeLetter(stored))
@@ -63,12 +66,12 @@ export function putLetter(layer: Layer, stored: StoredLetter, call: Buffer): voi
 
 const format = 1
 
-/** Encodes the description of a dead letter. */
+/** Encodes the metadata of a dead letter for the database. */
 export function encodeLetter({ letter, order, bytes }: StoredLetter): Buffer {
   return Buffer.from(encodeValue([format, order, bytes, letter]))
 }
 
-/** Returns `undefined` for a record that this release cannot read. */
+/** Decodes the metadata of a dead letter. Returns `undefined` if this release of Instar cannot read the record. */
 export function decodeLetter(record: Uint8Array): StoredLetter | undefined {
   const [found, order, bytes, letter] = decodeFields(record)
   const fields = (letter ?? {}) as Record<keyof DeadLetter, unknown>

@@ -8,7 +8,7 @@ import { unnumbered, type Send } from './send.js'
 import { isHeldByReceiver, verdictOf } from './verdict-of.js'
 import { hasExpired, type Waiting } from './queued-call.js'
 
-/** How a call leaves the outbox. */
+/** The final outcome of a queued call: it was delivered, or it became a dead letter for this reason. */
 export type Ending = 'delivered' | DeadLetterCause
 
 export interface DeliveryInit extends Pick<HostRuntimeInit, 'outgoing' | 'now' | 'log' | 'onCallEnded'> {
@@ -20,23 +20,23 @@ export interface DeliveryInit extends Pick<HostRuntimeInit, 'outgoing' | 'now' |
   /** Writes a call to the database, and syncs the database to the disk. */
   readonly store: (waiting: Waiting) => Promise<void>
   readonly remove: (waiting: Waiting, ending: Ending) => Promise<void>
-  /** Waits before the next attempt. The pause grows with `attempts`, and respects the retry time in `error`. `cut` ends it early. */
+  /** Waits before the next attempt. The delay grows with `attempts`, and respects the retry time in `error`. The signal `cut` ends the wait early. */
   readonly pause: (
     call: Pick<Waiting, 'attempts' | 'wasDisallowed'>,
     error?: unknown,
     cut?: AbortSignal
   ) => Promise<void>
-  /** Whether the outbox, or its room for a receiver with this many calls, is at least half full. */
+  /** Whether the outbox is at least half full, either in total or for a receiver with this many queued calls. */
   readonly isHalfFull: (calls: number) => boolean
-  /** Like `isHalfFull`, but true only if commands get `Busy` now or soon. */
+  /** Like `isHalfFull`, but true only if the outbox is so full that commands fail with `Busy`, or soon will. */
   readonly isAlmostFull: (calls: number) => boolean
   /** Whether this peer has rolled back or unloaded the code of a version. */
   readonly isUndone: (version: number) => boolean
-  /** Runs when the number of queued calls leaves zero (1), or returns to zero (-1). */
+  /** Called with 1 when this receiver's queue stops being empty, and with -1 when it becomes empty again. */
   readonly onBusy: (change: 1 | -1) => void
 }
 
-/** A receiver can put off the expiry of a call by 30 days at most. Otherwise a dishonest one could take room in the outbox forever. */
+/** A receiver can delay the expiry of a call by at most 30 days. Otherwise a dishonest receiver could occupy space in the outbox forever. */
 const heldMsMax = 30 * 86_400_000
 
 const reasonCharactersMax = 300
@@ -45,29 +45,29 @@ const reasonCharactersMax = 300
  * Sends the queued calls to one receiver, one at a time and in commit order (§9).
  *
  * A call gets its session sequence number just before its first attempt, and keeps the number for retries. So the receiver runs the call
- * only once, even after crashes (§12). A call gets its number no earlier, because a restarted sender must assume that a numbered call may
- * have run. The number is synced to the disk before the call is sent. The sync also makes the call's command durable, and the removal of
- * the previous call.
+ * only once, even after crashes (§12). The number is assigned so late because a restarted sender must assume that a numbered call may have
+ * run. The number is synced to the disk before the call is sent. That sync also makes two earlier writes durable: the command that queued
+ * the call, and the removal of the previous call.
  *
  * Each process opens a new session, because a power loss can erase the latest sequence numbers. In an old session, a new call could reuse a
- * number and receive another call's answer.
+ * number and receive another call's response.
  *
- * If a call fails in code that the receiver has not committed, the call is parked until the receiver has committed or rolled back. Later
- * calls go ahead, because the receiver's trial needs them to judge its code (decision 9).
+ * If a call fails in a version that is not yet committed at the receiver, the call is parked until the receiver commits or rolls back.
+ * Later calls overtake it, because the receiver's trial needs traffic to evaluate that version (decision 9).
  */
 export class Delivery {
   readonly #init: DeliveryInit
   readonly #removals = new Removals()
   #queue: Waiting[] = []
   #parked: Waiting[] = []
-  /** How many calls have been delivered since the oldest parked call has failed. */
+  /** How many later calls have been delivered since the oldest parked call failed. */
   #passed = 0
   #session: { readonly name: string; nextSeq: number } | undefined
   #isSending = false
   #isPollDue = false
   /** The call that was first in the queue when the outbox last synced its writes to the disk. */
   #synced: Waiting | undefined
-  /** When the receiver last held calls back (see `isHeldByReceiver`). A call's age counts from then. */
+  /** When the receiver last rejected a call for a temporary reason (see `isHeldByReceiver`). For expiry, a call's age counts from this time. */
   #heldAt = 0
 
   constructor(init: DeliveryInit) {
@@ -84,7 +84,10 @@ export class Delivery {
     return this.#queue[0]
   }
 
-  /** The call that holds up the queue, or else the first parked call. A call counts once it is disallowed or has failed several times. */
+  /**
+   * The call that the status reports as stalled. It is the first queued call, if that call was disallowed or has failed several times.
+   * Otherwise it is the first parked call.
+   */
   get stalled(): Waiting | undefined {
     const { outboxAttemptsMin } = this.#init.limits
     const { first } = this
@@ -106,12 +109,15 @@ export class Delivery {
     this.#queue.push(waiting)
   }
 
-  /** Starts to send the committed calls, unless that is already under way. */
+  /** Starts to send the calls whose commands are stored, unless the send loop is already running. */
   pump(): void {
     if (!this.#isSending) void this.#sendAll()
   }
 
-  /** Removes calls as soon as no attempt is under way. Resolves with those that were still queued. @throws InstarError Stopped */
+  /**
+   * Removes calls from the queue, after waiting for a running attempt to end. Resolves with the calls that were still queued.
+   * @throws InstarError Stopped
+   */
   clear(calls: ReadonlySet<Waiting>): Promise<readonly Waiting[]> {
     const removed = this.#removals.request(calls)
     this.pump()
@@ -122,7 +128,7 @@ export class Delivery {
     this.#isSending = true
     while (!this.#init.signal.aborted) {
       this.#removals.perform(calls => this.#clearNow(calls))
-      // Ask before each new call, so that parked calls come first again after a rollback.
+      // Before each new call, check whether the receiver's trial has ended. After a rollback, the parked calls must be sent first.
       const [parked] = this.#parked
       if (parked !== undefined && (this.#queue[0]?.send.session ?? '') === '' && !(await this.#checkParked(parked)))
         continue
@@ -151,7 +157,7 @@ export class Delivery {
     return this.#init.signal.aborted
   }
 
-  /** Takes one step with the first call in the queue: syncs it, or makes one attempt. */
+  /** Performs the next step for the first call in the queue: stores its sequence number durably, or makes one attempt to send it. */
   async #advance(next: Waiting): Promise<void> {
     const session = this.#session
     if (next.send.session === '' && session !== undefined) {
@@ -181,7 +187,7 @@ export class Delivery {
           outboxArguments
         )
         this.#session = { name, nextSeq: 1 }
-        // The receiver is reachable again, so forget the failed attempts, except those after which the call needed a new number.
+        // The receiver is reachable again, so reset the count of failed attempts. Attempts that forced a new sequence number still count.
         waiting.attempts = waiting.renumbered
         return undefined
       }
@@ -189,7 +195,7 @@ export class Delivery {
       waiting.isUnderWay = true
       await this.#outgoing(waiting.send, { method, args, kind: 'command', request })
       this.#count(waiting, 'ok')
-      // If the outbox has stopped, the answer cannot be recorded. The next host repeats the call and gets the stored answer.
+      // If the outbox has stopped, the response cannot be recorded. The next host repeats the call and gets the stored response.
       return this.#stopped ? undefined : 'delivered'
     } catch (error) {
       return this.#stopped ? undefined : this.#failed(waiting, error)
@@ -201,7 +207,7 @@ export class Delivery {
     waiting.isUnderWay = false
     if (isNumbered) this.#count(waiting, countedOutcome(error))
     if (error instanceof CallError) noteError(waiting, error)
-    // Note this before the verdict. The receiver repeats a call when its host exits, so even a first attempt may have run before its error.
+    // Set `maybeRan` before the error is classified. The receiver reruns a call when its host exits, so even a first attempt that fails may have run.
     if (isNumbered && (!(error instanceof CallError) || error.detail.executed === 'unknown')) waiting.maybeRan = true
     if (waiting.maybeRan || (error instanceof CallError && error.code === 'DeadlineExceeded')) waiting.wasTried = true
     const { isUndone, isAlmostFull, now, limits } = this.#init
@@ -210,7 +216,8 @@ export class Delivery {
       (isAlmostFull(this.size) || this.#queue.some(({ send }) => !isUndone(send.version)))
     if (isHeldByReceiver(error, { wasTried: waiting.wasTried === true, isInTheWay })) this.#heldAt = now()
     let verdict = verdictOf(error, waiting.maybeRan)
-    // After a halt, the receiver never gets the undone version. The dead-letter queue keeps the call in case it does.
+    // This peer has undone the version that queued the call. If that version was halted, the receiver will never serve it, so give the call
+    // up. The dead-letter queue keeps the call in case the receiver does get the version.
     const isUnserved = waiting.lastError === 'NotYet' || waiting.lastError === 'Disallowed'
     if (isInTheWay && isUnserved && now() - waiting.send.at > limits.outboxUndoneMsMax) verdict = 'refused'
     if (verdict === 'retryOnce' && waiting.hasFailed) verdict = 'lost'
@@ -234,7 +241,8 @@ export class Delivery {
       case 'renumber':
         if (!isNumbered) break
         waiting.renumbered++
-        // The receiver may have lost the session. A disallowed call can wait for days, and must not open a session for each attempt.
+        // Open a new session, because the receiver may have lost this one. A disallowed call is the exception: it can be retried for days,
+        // and must not open a session for each attempt.
         if (waiting.lastError !== 'Disallowed') this.#session = undefined
         await this.#dropNumber(waiting)
         break
@@ -248,25 +256,25 @@ export class Delivery {
   }
 
   /**
-   * Whether there is room to park another call. If most calls succeed, the failures probably come from an old bug. They must not fill the
-   * outbox during a long roll-out, because all commands that queue a call would then get `Busy`.
+   * Whether another failed call may be parked. If most calls succeed, the failures probably come from an old bug, and not from the version
+   * on trial. Such calls must not fill the outbox during a long roll-out, because all commands that queue a call would then fail with
+   * `Busy`.
    */
   get #mayPark(): boolean {
     return this.#passed <= this.#parked.length || !this.#init.isHalfFull(this.#parked.length)
   }
 
   /**
-   * Asks the receiver whether its code is committed. If so, puts the parked calls back at the front of the queue. Does the same if the
-   * receiver refuses the question for good, or if the first call has expired, because calls end only in the queue.
-   *
-   * @returns false, after a pause, if the receiver gave no answer
+   * Asks the receiver whether it has committed its code. If so, moves the parked calls back to the front of the queue. They also move back
+   * if the query fails permanently or the first parked call has expired, because only the queue can give a call up.
+   * @returns false, after a retry delay, if the query failed with a temporary error
    */
   async #checkParked(first: Waiting): Promise<boolean> {
     try {
       const ask = (args: Uint8Array) => this.#outgoing(first.send, { method: committedMethod, args, kind: 'query' })
       if ((await callWithValues(committedMethod, [], ask)) !== true) {
         this.#heldAt = this.#init.now()
-        // The call may have had only one attempt, and a call needs several to expire.
+        // Raise the attempt count, because a call expires only after several attempts, and a parked call may have had only one.
         first.attempts = Math.max(first.attempts, this.#init.limits.outboxAttemptsMin)
         if (!this.#isTooOld(first)) return true
       }
@@ -285,7 +293,7 @@ export class Delivery {
     return true
   }
 
-  /** Looks after parked calls while the queue is empty. The pause runs beside `#sendAll`, so that it does not delay new calls. */
+  /** Schedules another check of the parked calls while the queue is empty. The wait runs outside `#sendAll`, so that it does not delay new calls. */
   async #pollLater(): Promise<void> {
     const [first] = this.#parked
     if (first === undefined || this.#isPollDue || this.#stopped) return
@@ -304,7 +312,7 @@ export class Delivery {
     return outgoing({ ...to, hops, trail, ...call, remainingMs: limits.outboxAttemptMs, signal })
   }
 
-  /** Counts a call for the health of its version. The call counts once, even if it is sent again (§15). */
+  /** Reports a call's outcome for the health statistics of the version that queued it. Each call is reported once, even if it is retried (§15). */
   #count(waiting: Waiting, outcome: EndedCall['outcome'] | undefined): void {
     if (outcome === undefined || waiting.countsForHealth !== true) return
     waiting.countsForHealth = false
@@ -312,14 +320,14 @@ export class Delivery {
     this.#init.onCallEnded?.({ version, peer, method, outcome })
   }
 
-  /** Removes the number of a call that has certainly not run. */
+  /** Clears the session and sequence number of a call that has certainly not run. */
   #dropNumber(waiting: Waiting): Promise<void> {
     waiting.send = { ...waiting.send, ...unnumbered }
     waiting.maybeRan = false
     return this.#sync(waiting)
   }
 
-  /** Stores a call durably. Its number must be on disk before the call is sent, because a power loss could otherwise make it run twice. */
+  /** Stores a call durably. Its sequence number must be on disk before the call is sent, because a power loss could otherwise make it run twice. */
   #sync(waiting: Waiting): Promise<void> {
     this.#synced = waiting
     return this.#init.store(waiting)
@@ -345,13 +353,13 @@ function noteError(waiting: Waiting, { code, detail }: CallError): void {
   if (code === 'Disallowed') waiting.wasDisallowed = true
 }
 
-/** Notes whether a refused call may have run, and returns the cause of its dead letter. */
+/** Records whether a rejected call may have run, and returns the cause for its dead letter. */
 function noteRefusal(waiting: Waiting, error: unknown): DeadLetterCause {
   if (!(error instanceof CallError)) return 'error'
   const { isStored, executed, http } = error.detail
-  // A program reports an exception as `Failed` with a status from 500, and may have changed its data before.
+  // A program reports an exception as `Failed` with an HTTP status of 500 or more. It may have changed its data before the exception.
   const isException = (http?.status ?? 0) >= 500
-  // A stored error covers all attempts (§12).
+  // An error that the receiver has stored in the session is the outcome of all attempts, so it alone says whether the call may have run (§12).
   if (isStored === true) waiting.maybeRan = executed === 'unknown'
   waiting.maybeRan ||= isException
   return error.code === 'Failed' && !isException ? 'declined' : 'error'

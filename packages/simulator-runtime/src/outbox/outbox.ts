@@ -37,19 +37,22 @@ export interface OutboxInit
   readonly deadlines: Deadlines
 }
 
-/** The maximum number of receivers for which the outbox remembers a session. A receiver with queued calls is never forgotten. */
+/** The maximum number of receivers for which the outbox caches a session. A receiver with queued calls is never evicted. */
 const receiversMax = 1000
 
-/** If more receivers have queued calls, the longest pause grows with their number. A caller may have invented thousands of receivers. */
+/**
+ * If more receivers than this have queued calls, the maximum retry delay grows in proportion. This limits the retry rate if a caller has
+ * invented thousands of receivers.
+ */
 const promptReceiversMax = 100
 
-/** Like {@link promptReceiversMax}, for the shorter pause of a disallowed call. Each attempt costs two synced writes. */
+/** Like {@link promptReceiversMax}, but for disallowed calls, which have a shorter retry delay. Each of their attempts costs two synced writes. */
 const promptDisallowedMax = 10
 
-/** The statistics name the stalled calls of at most this many receivers. */
+/** `Outbox.stats` lists the stalled calls of at most this many receivers. */
 const stalledShownMax = 5
 
-/** The counter of the statistics for each ending. */
+/** Maps each final outcome of a call to the counter in `OutboxStats` that it increments. */
 const counters = {
   delivered: 'delivered',
   error: 'refused',
@@ -60,12 +63,12 @@ const counters = {
   removed: 'givenUp'
 } as const
 
-/** The status warns the operator once this share of the outbox's room is taken. */
+/** The peer's status warns the operator once this fraction of the outbox's capacity is used. */
 const almostFullShare = 0.9
 
 /**
  * Keeps the calls that commands have queued for other peers (§9). Each call is stored in the same batch as its command. A {@link Delivery}
- * for each receiver sends the calls, and retries each call until it gets a final answer. An undelivered call becomes a dead letter.
+ * for each receiver sends the calls, and retries each call until it gets a final response. An undelivered call becomes a dead letter.
  */
 export class Outbox implements OutboxControl {
   readonly deadLetters: DeadLetterQueue
@@ -141,7 +144,7 @@ export class Outbox implements OutboxControl {
       return chosen.length === 0 ? [] : delivery.clear(new Set(chosen))
     })
     const removed = await Promise.all(removals)
-    // A failed write stops the outbox, and leaves its call stored.
+    // If a write has failed, the outbox has stopped and the call is still stored. So do not report the calls as removed.
     if (this.#stopping.signal.aborted) throw outboxStopped()
     return removed.flat().map(toQueuedCall)
   }
@@ -151,15 +154,14 @@ export class Outbox implements OutboxControl {
     for (const delivery of this.#receivers.values()) delivery.pump()
   }
 
-  /** Stops sending. Answers that arrive later are ignored. */
+  /** Stops sending. Responses that arrive later are ignored. */
   stop(): void {
     this.#stopping.abort()
   }
 
   /**
-   * Throws if the outbox has no room for another call.
-   *
-   * @param staged calls that the same command has already made
+   * Throws if the outbox has no capacity for another call.
+   * @param staged the calls that the same command has already queued
    * @throws CallError Busy
    */
   assertRoom(peer: string, bytes: number, staged: { readonly calls: number; readonly toPeer: number }): void {
@@ -171,7 +173,7 @@ export class Outbox implements OutboxControl {
     }
   }
 
-  /** Adds a command's calls to its batch. When the batch is written, pass the result to `committed`. */
+  /** Adds the calls that a command has queued to the command's batch. Once the batch is written, pass the result to `Outbox.committed`. */
   add(sends: readonly Send[], layer: Layer): readonly Waiting[] {
     return sends.map(send => {
       const waiting = this.#append(send, layer)
@@ -187,9 +189,10 @@ export class Outbox implements OutboxControl {
   }
 
   /**
-   * Records in a command's batch that its request has run. A rollback then restores the call, if this object has queued it for itself.
-   *
-   * @returns the calls that the command may send. A restored call does not repeat those of its undone run.
+   * If a command came from this object's own outbox, records in the command's batch that the call has run. A rollback can then queue the
+   * call again.
+   * @returns the calls that the command may send. When a call runs again after a rollback, the calls that its first run has sent are left
+   *   out.
    */
   noteRun({ session, seq }: Pick<Permit, 'session' | 'seq'>, queued: readonly Send[], layer: Layer): readonly Send[] {
     const own = this.#receivers.get(this.#init.peer ?? '')?.first
@@ -205,7 +208,7 @@ export class Outbox implements OutboxControl {
     return waiting
   }
 
-  /** Queues a dead letter again. Retries fill only half of the outbox, so that commands do not get `Busy`. */
+  /** Queues a dead letter again. Retries may fill at most half of the outbox, so that new commands do not fail with `Busy`. */
   #requeue(send: StoredSend, id: string, layer: Layer): (() => void) | undefined {
     if (this.#deliveryInit.isHalfFull(this.#receivers.get(send.peer)?.size ?? 0)) return undefined
     const waiting = this.#append(send, layer)
@@ -226,7 +229,7 @@ export class Outbox implements OutboxControl {
     })
   }
 
-  /** Returns the used share of the tightest limit, for a receiver with this many waiting calls. */
+  /** Returns how full the outbox is, from 0 to 1, for a receiver with this many queued calls. The limit that is nearest to being reached counts. */
   #usedShare(toPeer: number): number {
     const { outboxCallsMax, outboxCallsPerPeerMax, outboxBytesMax } = this.#init.limits
     return Math.max(toPeer / outboxCallsPerPeerMax, this.#waiting / outboxCallsMax, this.#bytes / outboxBytesMax)
@@ -258,12 +261,12 @@ export class Outbox implements OutboxControl {
     this.#bytes += waiting.bytes
   }
 
-  /** Forgets receivers without waiting calls. The next call to such a receiver opens a new session. */
+  /** Evicts the receivers that have no queued calls. The next call to such a receiver opens a new session. */
   #forgetIdle(): void {
     for (const [peer, { isIdle }] of this.#receivers) if (isIdle) this.#receivers.delete(peer)
   }
 
-  /** If this write or a removal fails, the outbox stops, and the next host process sends the remaining calls. */
+  /** Stores a queued call durably. If the write fails, the outbox stops, and the next host process sends the remaining calls. */
   async #store({ key, send }: Waiting): Promise<void> {
     const layer = new Layer()
     layer.entries.set(key, encodeSend(send))
@@ -281,7 +284,7 @@ export class Outbox implements OutboxControl {
       this.#ownCalls.givenUp(waiting, layer)
     }
     this.#ownCalls.removed(waiting, layer)
-    // The operator may make up for a removed call by hand, so a power loss must not bring the call back.
+    // Sync an operator's removal to the disk. The operator may next do the call's work by hand, so a power loss must not restore the call.
     const { store } = this.#init
     if (!(await (ending === 'removed' ? store.tryCommitDurably(layer) : store.tryCommit(layer)))) this.stop()
   }

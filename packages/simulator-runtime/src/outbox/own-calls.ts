@@ -15,13 +15,13 @@ export interface OwnCallsInit {
   readonly meta: () => StateMeta
 }
 
-/** The undo value that makes a rollback delete the key. */
+/** An empty value in the undo range, which tells a rollback to delete the key. */
 const deleteMark = Buffer.alloc(0)
 
 /**
- * Makes the calls that an object has queued for itself roll back with a copy of its state. The rollback deletes the calls that were queued
- * during the trial, and restores the earlier calls that have run during the trial. The methods write to the undo range (see
- * `undoSpaceOf`), in the batch that they are given.
+ * Logs how to undo changes to the calls that an object has queued for itself, so that they match its state after a rollback to a copy. The
+ * rollback deletes the calls that were queued during the trial, and restores earlier calls that have run during the trial. Each method adds
+ * its writes to the given batch, in the undo range (see `undoSpaceOf`).
  */
 export class OwnCalls {
   readonly #init: OwnCallsInit
@@ -35,19 +35,22 @@ export class OwnCalls {
     if (undoKey !== undefined) layer.entries.set(undoKey, deleteMark)
   }
 
-  /** Returns those of the run's calls that no undone run has sent. */
+  /**
+   * Records that a self-call has run, so that a rollback restores it. Returns the calls in `queued`, except those already sent by a run
+   * that was rolled back.
+   */
   ran(waiting: Waiting, queued: readonly Send[], layer: Layer): readonly Send[] {
     const { sent: before = [] } = waiting.send
     const sends = withoutSent(queued, before)
     const undoKey = this.#undoKeyOf(waiting)
     if (undoKey === undefined || this.#init.store.read(undoKey)?.length === 0) return sends
     const sent = [...before, ...sends.filter(({ peer }) => peer !== this.#init.peer).map(hashOfSend)]
-    // The restored call needs a new number, because its session still knows the undone run.
+    // The restored call needs a new sequence number, because its session still has a record of the run that was rolled back.
     layer.entries.set(undoKey, encodeSend({ ...waiting.send, ...unnumbered, sent }))
     return sends
   }
 
-  /** If a rollback would delete or restore the call, makes it delete the call's dead letter. Call this before `removed`. */
+  /** Makes a rollback delete this call's dead letter, if that rollback would delete or restore the call itself. Call this method before `removed`. */
   givenUp(waiting: Waiting, layer: Layer): void {
     const undoKey = this.#undoKeyOf(waiting)
     if (undoKey === undefined || this.#init.store.read(undoKey) === undefined) return
@@ -55,7 +58,7 @@ export class OwnCalls {
       layer.entries.set(`${this.#undoPrefix()}${key}`, deleteMark)
   }
 
-  /** If a rollback would have deleted the dead letter with this id, makes it delete the call that takes the letter's place. */
+  /** Handles the retry of the dead letter `id`. If a rollback would have deleted that dead letter, it now deletes the requeued call too. */
   retried(waiting: Waiting, id: string, layer: Layer): void {
     const prefix = this.#undoPrefix()
     if (prefix !== undefined && this.#init.store.read(prefix + letterKeys(id).about) !== undefined)

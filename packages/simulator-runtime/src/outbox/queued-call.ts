@@ -19,26 +19,29 @@ export interface Waiting {
   hasFailed: boolean
   /** True if the receiver may have started this call, under any sequence number. */
   wasTried?: true
-  /** True while the sender waits for the receiver's answer to this call. */
+  /** True while the sender waits for the receiver's response to this call. */
   isUnderWay?: boolean
-  /** True until the call is counted (§15). Absent if an earlier host has queued the call, because that host may have run other code. */
+  /**
+   * True until the call's outcome is reported for the health of its version (§15). Absent if an earlier host process has queued the call,
+   * because that process may have run other code.
+   */
   countsForHealth?: boolean
   /** The error code of the last attempt. */
   lastError?: string
-  /** The start of the last error's text. */
+  /** The message of the last error, truncated. */
   reason?: string
-  /** True once the receiver has answered `Disallowed`. */
+  /** True once the receiver has responded with `Disallowed`. */
   wasDisallowed?: true
 }
 
-/** Returns a call that this process has not tried yet. If the call has a number, an earlier process may have sent it. */
+/** Creates the entry for a call that this process has not tried yet. If the call has a sequence number, an earlier process may have sent it. */
 export function createWaiting(key: ByteKey, send: StoredSend, bytes: number, committed: boolean): Waiting {
   return { key, send, bytes, committed, attempts: 0, renumbered: 0, maybeRan: send.session !== '', hasFailed: false }
 }
 
 /**
- * Each start of a host gives its queued calls another day, because the peer may have been switched off. But calls must also expire at a
- * peer that restarts every day. So a call that is older than a week gets only another hour.
+ * After each start of a host, queued calls are retried for another day before they expire, because the peer may have been switched off. A
+ * call that is older than a week gets only one hour. Otherwise calls would never expire at a peer that restarts every day.
  */
 const afterRestart = { fullUntilAgeMs: 7 * 86_400_000, laterMs: 3_600_000 }
 
@@ -68,7 +71,7 @@ export interface QueuedCall extends Pick<StoredSend, 'peer' | 'className' | 'ver
   readonly mayHaveRun: boolean
 }
 
-/** Asks for the oldest queued calls, optionally only those to one receiver. */
+/** A query for the oldest queued calls, optionally only those to one receiver. */
 export interface QueuedCallQuery {
   readonly countMax: number
   readonly peer?: string | undefined
@@ -77,7 +80,7 @@ export interface QueuedCallQuery {
 /** Selects queued calls by their ids, or all calls to one receiver. */
 export type QueuedCallSelection = { readonly ids: readonly string[] } | { readonly peer: string }
 
-/** What an operator can do with the outbox. */
+/** The operator's operations on the outbox: listing and removing queued calls. */
 export interface OutboxControl {
   /** Returns the oldest calls, optionally only those to one receiver. */
   list(query: QueuedCallQuery): readonly QueuedCall[]
@@ -90,7 +93,10 @@ export interface OutboxControl {
   clear(selection: QueuedCallSelection): Promise<readonly QueuedCall[]>
 }
 
-/** The key alone is no id, because a new host process reuses the keys of delivered calls. */
+/**
+ * Derives the id of a queued call from its key and the time at which it was queued. The key alone is not unique, because a new host process
+ * reuses the keys of delivered calls.
+ */
 export function idOf({ key, send }: { readonly key: ByteKey; readonly send: Pick<StoredSend, 'at'> }): string {
   return createHash('sha256').update(`${key} ${send.at}`).digest('hex').slice(0, 12)
 }

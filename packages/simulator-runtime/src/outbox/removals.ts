@@ -8,19 +8,22 @@ interface Removal {
 }
 
 /**
- * Keeps an operator's requests to remove calls until their delivery is between two attempts. During an attempt, a removal could not tell
- * whether the call has run, and the failed attempt would store the call again.
+ * Holds an operator's requests to remove queued calls until no delivery attempt is running. During an attempt it is unknown whether the
+ * call has run, and a failed attempt would store the removed call again.
  */
 export class Removals {
   readonly #pending: Removal[] = []
   #requested = new AbortController()
 
-  /** Is aborted while a request is pending, so that the delivery can end its pause. */
+  /** A signal that is aborted while a removal is pending, so that the sender can cut its retry delay short. */
   get signal(): AbortSignal {
     return this.#requested.signal
   }
 
-  /** Resolves with those of the calls that were still queued, and are now removed. @throws InstarError Stopped */
+  /**
+   * Requests the removal of calls. Resolves with the calls that were still queued, and are now removed.
+   * @throws InstarError Stopped
+   */
   request(calls: ReadonlySet<Waiting>): Promise<readonly Waiting[]> {
     this.#requested.abort()
     return new Promise((resolve, reject) => this.#pending.push({ calls, resolve, reject }))

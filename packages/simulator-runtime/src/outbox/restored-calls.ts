@@ -8,11 +8,11 @@ import { createWaiting } from './queued-call.js'
 import { decodeSend, encodeSend, outboxSpace } from './send.js'
 
 /**
- * Marks the calls to other peers in a restored state as calls that may have run. The peer may have sent them after the backup, and their
- * receivers would not recognize them again. This concerns dead letters, and queued calls without a number.
- *
- * @param action with `drop`, those queued calls become dead letters
- * @returns the number of those queued calls
+ * After the restore of a backup, marks its calls to other peers as calls that may have run. The peer may have sent them after the backup
+ * was made, and their receivers would not recognise them as duplicates. This affects dead letters, and queued calls without a sequence
+ * number.
+ * @param action with `drop`, the affected queued calls become dead letters
+ * @returns the number of affected queued calls
  */
 export async function markRestoredCalls(directory: string, self: string, action: 'send' | 'drop'): Promise<number> {
   return closing(await openDatabase(directory), async db => {

@@ -11,7 +11,7 @@ export interface Send extends Pick<OutgoingCall, 'peer' | 'className' | 'method'
   readonly version: number
   /** The hop count. It tells the receiver that the call comes from another object. `trail` names the command that made the call. */
   readonly hops: number
-  /** The id of the called contract, which decides at which version the call arrives (R2). */
+  /** The id of the called contract. The call is routed to a version of the receiver that has this contract (R2). */
   readonly contractId: string | undefined
 }
 
@@ -24,11 +24,14 @@ export interface StoredSend extends Send {
   /** When the call was committed, in milliseconds since 1970. */
   readonly at: number
   /**
-   * The {@link hashOfSend hashes} of the calls that undone runs of this call have sent. Present only if this is a call to the own object,
-   * and a rollback has restored it.
+   * The {@link hashOfSend hashes} of the calls that this call's command has already sent, in runs that were rolled back. Present only for
+   * an object's call to itself that a rollback has restored.
    */
   readonly sent?: readonly string[] | undefined
-  /** True if the call may have run under an earlier number: before an operator retried it, or after a backup that is now restored. */
+  /**
+   * True if the call may have run under an earlier sequence number. This can happen if an operator has retried it, or if it comes from a
+   * restored backup.
+   */
   readonly mayHaveRun?: boolean
 }
 
@@ -40,7 +43,7 @@ export const outboxSpace = { lower: 'o!', lowerInside: true, upper: 'o"', upperI
 
 const format = 1
 
-/** Returns a key that sorts calls in the order of their commits. */
+/** Returns the database key for a position in the outbox. The keys sort calls in the order of their commits. */
 export function sendKey(order: number): ByteKey {
   return `o!${order.toString(16).padStart(14, '0')}`
 }
@@ -55,10 +58,9 @@ export function hashOfSend({ peer, method, args }: Send): string {
 }
 
 /**
- * Leaves out the calls that an undone run of the same command has sent already. A rollback to a copy makes the command run again, but cannot
- * take its calls to other peers back.
- *
- * @param sent the hashes of those calls
+ * Leaves out the calls that the same command has already sent, in a run that was rolled back. A rollback to a copy makes the command run
+ * again, but cannot undo its calls to other peers.
+ * @param sent the hashes of the calls that were already sent
  */
 export function withoutSent(queued: readonly Send[], sent: readonly string[] = []): readonly Send[] {
   const left = [...sent]
@@ -72,12 +74,12 @@ export function withoutSent(queued: readonly Send[], sent: readonly string[] = [
 export function encodeSend(send: StoredSend): Buffer {
   const { session, seq, at, peer, className, version, method, args, hops, trail, contractId, sent } = send
   const record = [format, session, seq, at, peer, className, version, method, args, hops, trail, contractId, sent]
-  // Instar 0.4.0 ignores further fields.
+  // New fields go at the end of the record, where Instar 0.4.0 ignores them.
   if (send.traceparent !== undefined) return Buffer.from(encodeValue([...record, send.mayHaveRun, send.traceparent]))
   return Buffer.from(encodeValue(send.mayHaveRun === true ? [...record, true] : record))
 }
 
-/** Returns `undefined` for a record that this release cannot read. */
+/** Decodes a stored outbox call. Returns `undefined` if this release of Instar cannot read the record. */
 export function decodeSend(bytes: Uint8Array): StoredSend | undefined {
   const record = decodeFields(bytes)
   if (record[0] !== format) return undefined
@@ -112,7 +114,7 @@ export class StagedSends {
     return this.#bytes
   }
 
-  /** Counts the calls, including those that were rolled back. */
+  /** Counts the staged calls, in total and to one peer. Calls that were rolled back count too. */
   count(peer: string): { readonly calls: number; readonly toPeer: number } {
     let toPeer = 0
     for (const send of this.#sends.values()) if (send.peer === peer) toPeer++

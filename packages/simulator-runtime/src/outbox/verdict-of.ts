@@ -14,18 +14,22 @@ import { answerTooLarge } from '../sessions/session-records.js'
  */
 export type SendVerdict = 'delivered' | 'refused' | 'retry' | 'retryOnce' | 'renumber' | 'park' | 'lost'
 
-/** @param maybeRan whether this attempt or an earlier one may have run */
+/**
+ * Decides what to do with a queued call after a failed attempt to send it.
+ * @param maybeRan whether this attempt or an earlier one may have run
+ */
 export function verdictOf(thrown: unknown, maybeRan: boolean): SendVerdict {
   if (!(thrown instanceof CallError)) return 'retry'
   const isDisallowedForNow = thrown.code === 'Disallowed' && mayEndWithCode(thrown)
-  // Only a stored error proves that no earlier attempt has run. A retry with the same number gets that stored error.
+  // Park the call only if it has certainly not run. If an earlier attempt may have run, retry with the same sequence number, until the
+  // receiver returns the error that it has stored for that number.
   if (!isDisallowedForNow && mayEndWithCode(thrown))
     return !maybeRan || thrown.detail.isStored === true ? 'park' : 'retry'
   const isTemporary = isRetryable(thrown.code) || thrown.code === 'DeadlineExceeded' || isDisallowedForNow
   // The receiver has stored a temporary error, so every retry with this sequence number would get the same error.
   if (isTemporary && thrown.detail.isStored === true) return thrown.detail.executed === 'no' ? 'renumber' : 'lost'
-  // A call that has not run waits without a number. After a restart, the sender must assume that a numbered call may have run. It would
-  // then give the call up if the receiver had evicted the session.
+  // If the call has certainly not run, clear its sequence number while it waits. After a restart, the sender must assume that a numbered
+  // call may have run. It would then have to give the call up if the receiver had evicted the session.
   const later = maybeRan || thrown.detail.executed === 'unknown' ? 'retry' : 'renumber'
   if (isRetryable(thrown.code) || isDisallowedForNow) return later
   const final = thrown.detail.executed === 'unknown' ? 'retryOnce' : 'refused'
@@ -33,10 +37,12 @@ export function verdictOf(thrown: unknown, maybeRan: boolean): SendVerdict {
     case 'SessionLost':
       return maybeRan ? 'lost' : 'renumber'
     case 'AnswerTooOld':
-      // An interrupted call may have had no effect, and a rollback may have undone a call.
+      // Only `answerTooLarge` proves that the call has taken effect. For the other reasons, the call was interrupted or rolled back, or its
+      // outcome is unknown.
       return thrown.detail.reason === answerTooLarge ? 'delivered' : 'lost'
     case 'NotAdmitted':
-      // The sender's certificate may have expired. The call waits for a new one. A stored error comes from a call that the receiver made.
+      // The sender's certificate may have expired, so retry until it is renewed. But if the receiver has stored this error, it comes from a
+      // call that the receiver itself made.
       return thrown.detail.isStored === true ? final : later
     case 'MethodBanned':
       // The receiver has temporarily banned this caller from the method because of an earlier call. Retry, because the ban will expire.
@@ -58,14 +64,13 @@ export function verdictOf(thrown: unknown, maybeRan: boolean): SendVerdict {
 }
 
 /**
- * Whether the receiver holds a call back for a reason that will end: a ban, a missing certificate, a version that it does not serve yet,
- * or code that it has not committed. Such a call expires much later. Otherwise a caller could make innocent calls expire, by making the sender forward a harmful
- * input, or by delaying the receiver's upgrade.
- *
+ * Whether the receiver rejects a call for a temporary reason: a ban, a missing certificate, a version that it does not serve yet, or code
+ * that it has not committed. Such a call expires much later. Otherwise an attacker could make other callers' calls expire, by making the
+ * sender forward a harmful input, or by delaying the receiver's upgrade.
  * @param wasTried whether the receiver may have started the call. Such a call may have caused the ban. It must expire, or it would block
  *   the calls behind it forever.
- * @param isInTheWay whether the sender has rolled back or unloaded the code that queued the call, and newer calls wait behind it or lack
- *   room. The receiver may never get the undone version, so the call must expire too.
+ * @param isInTheWay whether the sender has rolled back or unloaded the code that queued the call, and newer calls wait behind it or the
+ *   outbox is almost full. The receiver may never get that version, so the call must expire too.
  */
 export function isHeldByReceiver(
   thrown: unknown,
@@ -79,8 +84,9 @@ export function isHeldByReceiver(
 }
 
 /**
- * Whether the call has failed in code that the receiver may replace. The receiver marks such an error with a retry time. A stored error
- * may come from code that is already gone. But if that error says that the call may have had an effect, other code cannot help.
+ * Whether the call has failed in code that the receiver may replace, so that a later attempt could succeed. The receiver marks such an
+ * error with a retry time. A stored error also qualifies, because its code may already have been replaced, but only if the call has
+ * certainly had no effect.
  */
 function mayEndWithCode({ code, detail: { executed, retryAfterMs, isStored } }: CallError): boolean {
   return dependsOnCode(code) && (isStored === true ? executed === 'no' : retryAfterMs !== undefined)

@@ -1,7 +1,8 @@
-// Counts the entries that a transform drops (docs/authoring/migration.md#dropped-entries). The count reads the states and the notes of
-// the build afterwards, so a real upgrade pays nothing for it, and its memory does not grow with the state.
+// Counts the entries that a transform drops (docs/authoring/migration.md#dropped-entries). The count runs after the transform, and reads
+// the states and the build's bookkeeping notes. So it does not slow down a real upgrade, and its memory use does not grow with the state.
 //
-// The name of a sublevel can be data, such as a user's name. So a loss carries only a name that the authors have declared, or `entries`.
+// The name of a sublevel can be private data, such as a user's name. So a loss is reported only under a name that the authors have
+// declared, or under `entries`.
 
 import { closing, isDeclaredLoss, isTransient, type CountOrder, type DataCount, type Loss } from '@instar/core'
 import type { Database } from '@instar/disk/level'
@@ -15,7 +16,7 @@ import { prefixRange } from '../state/view.js'
 const allEntries = 'entries'
 const blankValues = ['0', '[]', '{}'].map(text => Buffer.from(text))
 
-/** Counts the entries of one transform, and adds its losses to those of the `earlier` transforms of the upgrade. Never rejects. */
+/** Counts the entries that one transform has dropped, and adds them to the count of the upgrade's `earlier` transforms. Never rejects. */
 export async function countEntries(
   db: Database,
   transformed: Transformed,
@@ -28,14 +29,15 @@ export async function countEntries(
     const gaps = isPartial ? ['a transform in one piece was only checked for an emptied state'] : earlier.gaps
     return { gaps, counted: { entries, ...earlier.counted }, losses: [...earlier.losses, ...losses] }
   } catch {
-    // A count that fails stops nothing.
+    // A failed count does not block the upgrade. It is only reported as a gap in the rehearsal's coverage.
     return { ...earlier, gaps: ['the entries were not counted, because the copy could not be read'] }
   }
 }
 
 async function findLosses(db: Database, { old, made, run }: Transformed, { declared }: CountOrder) {
   const { entries, guarded, sizes } = await measureSpace(db, old, declared)
-  // A transform in one piece may merge any number of entries into one. It has emptied the state if not even one byte of each is left.
+  // A whole-state transform may merge many entries into one, so compare sizes instead of counts. The state counts as emptied if less than
+  // one byte per old entry is left.
   const bytesMin = Math.max(1, guarded)
   if (run === undefined && (await hasBytes(db, made.object, bytesMin))) return { entries, losses: [] }
   const left = new Map(sizes)
@@ -56,12 +58,15 @@ function toLoss(name: string, before: number, after: number): Loss {
   return { kind: 'entries', name, before, after }
 }
 
-/** Counts all entries of a space, and those under each declared name. `guarded` are those that are neither declared nor transient. */
+/**
+ * Counts the entries of a key space, in total and for each collection whose loss the authors have declared. `guarded` counts the entries
+ * that must not be lost, because they are neither declared nor transient.
+ */
 async function measureSpace(db: Database, space: string, declared: readonly string[]) {
   const sizes = new Map<string, number>()
   let [entries, guarded] = [0, 0]
   const { lower, upper } = prefixRange(prefixOf(space))
-  // The database returns texts much faster than buffers.
+  // Read the keys as strings, because the database returns strings much faster than buffers.
   const keys = db.keys<string>({ gte: lower, lt: upper, keyEncoding: 'utf8' })
   await closing(keys, async () => {
     for (let part; (part = await keys.nextv(1000)).length > 0;) {
@@ -77,7 +82,7 @@ async function measureSpace(db: Database, space: string, declared: readonly stri
   return { entries, guarded, sizes }
 }
 
-/** Whether the keys and values of a space's filled entries have at least this size. */
+/** Whether the keys and values in a key space add up to at least `bytesMin`. Blank entries such as `size: 0` do not count. */
 async function hasBytes(db: Database, space: string, bytesMin: number): Promise<boolean> {
   let bytes = 0
   for await (const part of partsOf(storedEntries(db, prefixRange(prefixOf(space))))) {
@@ -92,7 +97,7 @@ async function* listFilledKeys(db: Database, space: string): AsyncGenerator<Byte
     for (const [key, value] of part) if (isFilled(key, value)) yield key
 }
 
-/** An entry such as `size: 0` is no data, because an unused object has it too. */
+/** Whether an entry holds real data. A blank top-level entry such as `size: 0` does not, because an object that was never used has it too. */
 function isFilled(key: ByteKey, value: Buffer): boolean {
   return /[!:/]/.test(withinSpace(key)) || !blankValues.some(blank => blank.equals(value))
 }

@@ -11,7 +11,10 @@ import { viewOf } from '../open/transform.js'
 import { partsOf, storedEntries } from '../state/merged-entries.js'
 import { prefixRange, type View } from '../state/view.js'
 
-/** Runs the author's `verify` function for one step. @throws InstarError TransformFailed with its message */
+/**
+ * Runs the author's `verify` function on the states before and after one upgrade step.
+ * @throws InstarError TransformFailed, with the message of the error that `verify` throws
+ */
 export async function verifyStep(
   { db, directory }: Place,
   { verify }: StepCode,

@@ -11,7 +11,7 @@ import { prefixRange } from '../state/view.js'
 /** The result of passing stored entries to the `readEntry` functions of new code. */
 export interface ReplayedEntries {
   readonly readCount: number
-  /** The entries that only the new code refuses: their number, and the key and error of the first. */
+  /** The entries that the new code rejects although the running code accepts them: their count, and the key and error of the first one. */
   readonly refused?: { readonly count: number; readonly key: string; readonly error: string }
 }
 
@@ -19,13 +19,19 @@ interface ReplayInit {
   readonly db: Database
   readonly spaces: StateSpaces
   readonly code: LoadedCode
-  /** Called only after a refusal, so that faulty running code cannot disturb the rehearsal of its repair. */
+  /**
+   * Loads the code that the peer runs now. It is called only after the new code has rejected an entry, so that faulty running code cannot
+   * disturb the rehearsal of the version that repairs it.
+   */
   readonly loadRunning: () => Promise<LoadedCode>
-  /** After this time, the remaining entries are left out. */
+  /** The time limit of the replay. Entries that are not reached by then are skipped. */
   readonly durationMsMax: number
 }
 
-/** Passes existing entries to the new `readEntry` of their object or simulation object. Ignores an entry that the running code refuses too. */
+/**
+ * Checks that the new code can read the stored entries, by passing each to the `readEntry` function of its object or simulation object. An
+ * entry that the running code also rejects does not count as a failure.
+ */
 export async function replayEntries(init: ReplayInit): Promise<ReplayedEntries> {
   const { db, spaces, code, loadRunning, durationMsMax } = init
   const endMs = performance.now() + durationMsMax
@@ -49,7 +55,7 @@ export async function replayEntries(init: ReplayInit): Promise<ReplayedEntries> 
   return { readCount, ...defined({ refused }) }
 }
 
-/** Returns the object or simulation object that uses each space. */
+/** Maps each key space to the code of the object or simulation object that uses it. */
 export function mapSpacesToCode(spaces: StateSpaces, { object, past, future }: LoadedCode): Map<string, FacadeCode> {
   const owners = new Map<string, FacadeCode>()
   for (const facade of [object, ...past, ...future]) {

@@ -1,11 +1,12 @@
-// Entries of one kind share a key prefix, such as a sublevel or `user:`. A sample must not miss a small collection behind a large one.
-// So it takes a few entries from a range of keys, and splits the rest of that range at the first byte in which its keys differ. Both halves
-// go to the end of a queue. Without a limit, this breadth-first search returns every entry exactly once.
+// Picks a sample of a state's entries. Entries of one kind share a key prefix, such as a sublevel or `user:`, and the sample must not miss
+// a small collection that sorts after a large one. So the search takes a few entries from a range of keys, and splits the rest of that
+// range at the first byte in which its keys differ. Both halves go to the end of a queue. Without a limit, this breadth-first search
+// returns every entry exactly once.
 
 import { closing } from '@instar/core'
 import type { Database, Snapshot } from '@instar/disk/level'
 
-/** The keys from `gte` up to, but without, `lt`. */
+/** The keys from `gte` (inclusive) to `lt` (exclusive). */
 export interface KeyRange {
   readonly gte: Buffer
   readonly lt: Buffer
@@ -13,7 +14,7 @@ export interface KeyRange {
 
 const entriesPerRange = 16
 
-/** Returns the entries of these ranges in small parts, in an order that reaches many different key prefixes early. */
+/** Returns the entries of these ranges in small chunks, in an order that reaches many different key prefixes early. */
 export async function* sampleEntries(
   db: Database,
   snapshot: Snapshot,
@@ -22,7 +23,7 @@ export async function* sampleEntries(
   const queue = [...ranges]
   for (const { gte, lt } of queue) {
     const iterator = db.iterator({ gte, lt, snapshot })
-    // The database returns fewer entries if they are large.
+    // The database may return fewer entries than requested if they are large, so a short chunk does not mean that the range has ended.
     const part = await closing(iterator, () => iterator.nextv(entriesPerRange))
     const [taken] = part.at(-1) ?? []
     if (taken === undefined) continue
@@ -36,7 +37,7 @@ export async function* sampleEntries(
   }
 }
 
-/** Returns a short key above `first` and not above `last`. If the two are equal, returns that key. */
+/** Returns a short key between `first` (exclusive) and `last` (inclusive). If the two are equal, returns that key. */
 function findMiddleKey(first: Buffer, last: Buffer): Buffer {
   const at = last.findIndex((byte, i) => byte !== first[i])
   if (at < 0) return last

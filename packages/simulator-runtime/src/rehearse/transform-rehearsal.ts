@@ -18,7 +18,7 @@ export interface TransformRehearsalInit extends Pick<
 > {
   /** The host plan for the rollback. Present if the peer would run a reverse transform after a failed trial (§8). */
   readonly back?: HostPlan
-  /** The host plan that serves now. Present if the upgrade keeps the state as it is. */
+  /** The host plan that the peer runs now. Present only if the upgrade keeps the state unchanged. */
   readonly running?: HostPlan
   readonly signal: AbortSignal
 }
@@ -34,9 +34,9 @@ export interface RehearsalRun {
   readonly unread: readonly string[]
   /** The results of the rehearsed rollback. Present only if there is a reverse transform. */
   readonly back?: BackRun
-  /** Present if the upgrade keeps the state as it is. */
+  /** The result of passing the stored entries to the new code. Present only if the upgrade keeps the state unchanged. */
   readonly replayed?: ReplayedEntries
-  /** Present if a count was ordered, and a transform has run. */
+  /** The count of entries before and after the upgrade. Present only if the caller has requested a count, and a transform has run. */
   readonly count?: DataCount
 }
 
@@ -53,7 +53,10 @@ export class TransformRehearsal {
     this.#init = init
   }
 
-  /** @throws InstarError BundleLoadFailed */
+  /**
+   * Imports and checks the code of the upgrade and of its rollback.
+   * @throws InstarError BundleLoadFailed
+   */
   async load(): Promise<void> {
     this.#code = await loadCode(this.#init.plan, this.#init.load)
     if (this.#init.back !== undefined) this.#backCode = await loadCode(this.#init.back, this.#init.load)
@@ -114,7 +117,7 @@ export class TransformRehearsal {
       db,
       directory: this.#init.stateDirectory,
       code: this.#code,
-      // The value of `nowMs` does not matter here. It only dates old states.
+      // The value of `nowMs` does not matter here. It is used only as the timestamp of retained old states.
       nowMs: 0,
       onProgress: progress => {
         watch.onProgress(progress)
@@ -138,7 +141,7 @@ export class TransformRehearsal {
     return runBack({ ...this.#init, ...place, plan: this.#init.back, code: this.#backCode, before })
   }
 
-  /** Checks the states of all versions that the peer will serve. The states of `replayed` are only counted. */
+  /** Checks that each version that the peer will serve can read its state. States that the replay has already checked are only counted. */
   async #examine(
     place: Place,
     { spaces }: StateMeta,
@@ -178,7 +181,7 @@ class Watch {
   readonly read = new Map<number, number>()
   #begun: number | undefined
 
-  /** Runs a check whose time counts neither for the transform nor for the pause. */
+  /** Runs a check, and excludes its duration from the measured transform time and pause time. */
   async runBeside<T>(check: () => Promise<T>): Promise<T> {
     const begun = performance.now()
     const result = await check()

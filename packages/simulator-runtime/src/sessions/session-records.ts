@@ -8,7 +8,7 @@ import { storedEntries, partsOf } from '../state/merged-entries.js'
 export type Outcome = EncodedAnswer | CallError
 
 export interface RecordHead {
-  /** When this record was written, the caller had received the answers to all requests below this sequence number. */
+  /** When this record was written, the caller had received the responses to all requests below this sequence number. */
   readonly doneBelow: number
   /** A counter that increases whenever any session is used. After a restart, it shows which session was used most recently. */
   readonly use: number
@@ -18,7 +18,7 @@ export interface RecordHead {
 export type Content =
   | readonly [kind: 'opened' | 'begun' | 'undone']
   | readonly [kind: 'answer', answer: Uint8Array, head?: ResponseHead]
-  /** The answer was too large to keep. Records of 0.2.0 have its hash in the second field, which no release reads. */
+  /** The response was too large to store. Instar 0.2.0 wrote its hash into the second field, which no release reads. */
   | readonly [kind: 'digest', unused: string, bytes: number]
   | readonly [kind: 'error', code: string, detail: Record<string, unknown>]
 
@@ -45,7 +45,10 @@ export function encodeRecord({ doneBelow, use, version, method, content }: Sessi
   return record
 }
 
-/** @param answerBytesMax if the answer is longer, only its length is stored */
+/**
+ * Converts a request's outcome to the content of its session record.
+ * @param responseBytesMax if the response is longer, only its length is stored
+ */
 export function contentOf(outcome: Outcome, answerBytesMax: number): Content {
   if (outcome instanceof CallError) return ['error', outcome.code, plainDetail(outcome.detail)]
   if (outcome.byteLength > answerBytesMax) return ['digest', '', outcome.byteLength]
@@ -53,7 +56,7 @@ export function contentOf(outcome: Outcome, answerBytesMax: number): Content {
 }
 
 /**
- * Returns the stored outcome of a request that the caller has repeated. If the record cannot be read, returns an error, because the request
+ * Returns the stored outcome of a request that the caller has retried. If the record cannot be read, returns an error, because the request
  * must not run again.
  */
 export function outcomeIn(record: Buffer | undefined, method: string): Outcome {
@@ -87,10 +90,9 @@ async function eachEntry(db: Database, onEntry: (key: ByteKey, value: Buffer) =>
 }
 
 /**
- * Marks the stored answers of requests whose effects are lost in a rollback. A retry of such a request gets an error. Rerunning the request
- * is not safe, because it would repeat its calls to other peers.
- *
- * @param version the version that the peer rolls back to. Answers from later versions are marked.
+ * Returns the writes that mark stored responses as undone, for the requests whose effects a rollback loses. A retry of such a request gets
+ * an error. Rerunning the request is not safe, because it would repeat its calls to other peers.
+ * @param version the version that the peer rolls back to. Responses from later versions are marked.
  */
 export async function undoneAnswers(db: Database, version: number): Promise<Layer> {
   const layer = new Layer()
@@ -107,7 +109,7 @@ export async function undoneAnswers(db: Database, version: number): Promise<Laye
   return layer
 }
 
-/** The `reason` of the only `AnswerTooOld` error that proves that the request has taken effect. */
+/** The `reason` of an `AnswerTooOld` error whose response was too large to store. Only this reason proves that the request has taken effect. */
 export const answerTooLarge = 'answerTooLarge'
 
 export function tooOld(why: string, reason?: string): CallError {
@@ -154,7 +156,7 @@ export class RecordGroups {
   /** The group that holds each request's record. A request that is not listed has a database entry of its own. */
   readonly #groups = new InFlightMap<number, Group>()
   #newest: Group | undefined
-  /** The buffer behind the value of the newest group, with room for more records. */
+  /** The buffer that backs the value of the newest group. It has spare capacity for more records. */
   #room: Buffer | undefined
 
   constructor(session: string) {
@@ -239,7 +241,7 @@ export function recordsIn(key: ByteKey, value: Buffer): readonly NumberedRecord[
   return records
 }
 
-/** The reverse of {@link recordsIn}. */
+/** Encodes session records as the value of one database entry. It is the inverse of {@link recordsIn}. */
 export function toEntryValue(key: ByteKey, records: readonly NumberedRecord[]): Buffer {
   const toMember = ([seq, record]: NumberedRecord): Buffer =>
     key.endsWith(groupSuffix)

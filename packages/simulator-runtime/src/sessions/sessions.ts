@@ -25,12 +25,12 @@ export interface SessionRequest extends Pick<CallRequest, 'caller' | 'seq' | 'do
 }
 
 /**
- * Which of its caller's quotas a session uses. The outbox of an admitted peer has its own, because strangers can make that peer open many
- * sessions for flows.
+ * The quota against which a session counts. The outbox of an admitted peer has a separate quota, because strangers can make that peer open
+ * many sessions for flows.
  */
 export type Quota = 'stranger' | 'admitted' | 'admittedOutbox'
 
-/** How a request in a session proceeds: it gets a stored answer, joins a run that is already in progress, or runs now. */
+/** How a request in a session proceeds: it gets a stored response, joins a run that is already in progress, or runs now. */
 export type Begun = { readonly answer: Outcome } | { readonly join: Promise<Uint8Array> } | { readonly permit: Permit }
 
 /** The permission to run one request of a session. To release it, call either `keep` followed by `committed`, or `drop`. */
@@ -39,7 +39,7 @@ export interface Permit {
   readonly seq: number
   /** Records that the request has begun, so that no retry reruns it. A flow must call this before its first effect (§9). */
   begin(layer: Layer): void
-  /** Registers the request's pending answer, so that a retry that arrives while the request runs can wait for it. */
+  /** Registers the request's pending response, so that a retry that arrives while the request runs can wait for it. */
   answeredBy(answer: Promise<Uint8Array>): void
   /** Adds the outcome to the batch that stores the command's effects. For `nextBatch`, see {@link RecordGroups.append}. */
   keep(outcome: Outcome, layer: Layer, nextBatch?: Layer): void
@@ -70,7 +70,7 @@ interface AtRest {
 }
 
 interface Owner extends AtRest {
-  /** The totals of all admitted callers, or of all other callers. */
+  /** The totals of all callers that have the same kind of quota as this caller. */
   readonly pool: AtRest
   /** The number of the caller's sessions, including those with running requests. */
   names: number
@@ -94,7 +94,7 @@ export class Sessions {
   readonly #version: number
   readonly #sessions = new Map<string, Session>()
   readonly #owners = new Map<string, Owner>()
-  /** The pools, by the mark of their quota. */
+  /** The totals for each kind of quota, keyed by the two digits that mark the quota in a session's name. */
   readonly #pools = new Map<string, AtRest>()
   #uses = 0
   /** Keys of the records of deleted sessions. The next batch deletes these records. */
@@ -141,6 +141,7 @@ export class Sessions {
   }
 
   /**
+   * Starts a request of a session. A retry gets the stored outcome or joins the running request, and a new request gets a permit to run.
    * @throws CallError if the request is not allowed to run: its session is unknown, its numbers are invalid, or too many requests are open
    */
   begin(request: SessionRequest): Begun {
@@ -250,7 +251,10 @@ export class Sessions {
     this.#makeRoom(session.owner.pool)
   }
 
-  /** @param sign 1 when the session becomes idle, -1 when it becomes active */
+  /**
+   * Updates the counts of idle sessions and of their records, for the session's owner and its pool.
+   * @param sign 1 when the session becomes idle, -1 when it becomes active
+   */
   #count({ owner, kept }: Session, sign: 1 | -1): void {
     for (const each of [owner, owner.pool]) {
       each.sessions += sign
@@ -295,7 +299,7 @@ function tagOf(caller: string): string {
   return hash('sha256', caller).slice(0, tagDigits)
 }
 
-/** Marks records for deletion once the caller has received their answers. */
+/** Marks records for deletion once the caller has received their responses. */
 function markStale({ kept, stale, doneBelow }: Session): void {
   for (const seq of kept) {
     if (seq >= doneBelow) continue

@@ -1,6 +1,6 @@
 import type { ByteKey, KeyRange } from './layer.js'
 
-/** Returns entries in the order of their keys, some at a time. An empty result means the end. */
+/** An iterator that returns database entries in key order, in chunks. An empty chunk marks the end. */
 export interface EntrySource {
   next(count: number): Promise<Array<[key: ByteKey, value: Buffer]>>
   close(): Promise<void>
@@ -11,7 +11,10 @@ export interface EntrySource {
  * cached LevelDB read blocks the process for 1.5 µs, but a read on another thread takes 13 µs.
  */
 export interface Access {
-  /** @throws if the request has ended */
+  /**
+   * Returns the value of a key, or `undefined` if the key does not exist.
+   * @throws if the request has ended
+   */
   read(key: ByteKey): Buffer | undefined
   /** Writes a value. `null` deletes the key. @throws if the state is read-only */
   write(key: ByteKey, value: Buffer | null): void | Promise<void>

@@ -39,7 +39,7 @@ export function damagedState(path: string, what: string): InstarError {
 interface OnDisk {
   compactRange(start: Buffer, end: Buffer): Promise<void>
   approximateSize(start: Buffer, end: Buffer): Promise<number>
-  /** A database in memory lacks this method. */
+  /** Reads a LevelDB statistic. An in-memory database lacks this method. */
   getProperty?(name: string): string
 }
 
@@ -52,8 +52,9 @@ export async function writeTables(db: Database): Promise<void> {
 }
 
 /**
- * LevelDB begins to merge its newest tables when there are 4 of them. It delays each write by 1 ms at 8, and stops all writes at 12. Each
- * merge rewrites much of the older data, so a build is faster if it lets many tables gather for one merge.
+ * The number of level-0 tables at which compaction counts as lagging. LevelDB begins to merge these tables at 4, delays each write by 1 ms
+ * at 8, and stops all writes at 12. Each merge rewrites much of the older data, so building a state is faster if many tables accumulate for
+ * one merge.
  */
 const newTablesMax = 10
 
@@ -89,7 +90,7 @@ export function unbuildable(error: unknown, directory: string): InstarError {
   return failureIn(directory, error)('StateDamaged', what)
 }
 
-/** Explains an error of the database in one sentence for users. */
+/** Converts a database error to an `InstarError` whose message tells the user what to do. */
 export function stateError(error: unknown, directory: string): InstarError {
   if (error instanceof InstarError) return error
   const cause = causeOf(error)

@@ -1,7 +1,4 @@
-/**
- * A job that must run alone. `start` resolves when the next job is allowed to begin. At that time, the job's answer can still be on its way
- * to the disk.
- */
+/** A job that must run alone. `start` resolves when the next job may begin. At that time, the job's result may not be on the disk yet. */
 export interface LaneJob {
   start(): Promise<void>
 }

@@ -1,7 +1,7 @@
 /** Bytes as a string with one character per byte ("latin1"). Such strings can be the keys of a map, and `<` sorts them like LevelDB. */
 export type ByteKey = string
 
-/** Writes that are not in the database yet. `null` deletes the key. */
+/** A set of buffered writes that are not in the database yet. The value `null` deletes its key. */
 export class Layer {
   readonly entries = new Map<ByteKey, Buffer | null>()
 

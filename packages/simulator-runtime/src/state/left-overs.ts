@@ -16,7 +16,7 @@ export interface LeftOversInit {
   /** Returns a counter of incoming calls. The deletion pauses only while calls arrive. */
   readonly calls: () => number
   readonly setsAside: boolean
-  /** Removes a state from the `meta` record after its data has been set aside. */
+  /** Removes a state from the `meta` record, after its data has been exported for the operator (set aside). */
   readonly onSetAside: (space: string) => Promise<void>
   readonly log: HostLog
 }

@@ -7,11 +7,11 @@ interface ReadOptions {
   readonly reverse: boolean
   readonly limit: number
   readonly snapshot?: Snapshot | undefined
-  /** One read ends after this many bytes. Default: 16 KiB. */
+  /** The maximum number of bytes that one read from the database returns. Default: 16 KiB. */
   readonly highWaterMarkBytes?: number
 }
 
-/** Reads a whole range. With small reads, most of the time would go into waiting for the thread that reads. */
+/** The options for reading a whole range in large chunks. With small chunks, most of the time would be spent waiting for LevelDB's worker thread. */
 const inBulk: ReadOptions = { reverse: false, limit: -1, highWaterMarkBytes: 256 * 1024 }
 
 export function storedEntries(db: Database, range: KeyRange, options = inBulk): EntrySource {
@@ -66,7 +66,7 @@ export function mergedEntries(db: Database, layers: readonly Layer[], range: Key
   return { next, close: () => stored.close() }
 }
 
-/** Reads a source to its end, in parts. Closes the source afterwards, even if the reader stops early. */
+/** Yields all entries of `source` in chunks. Closes the source afterwards, even if the consumer stops early. */
 export async function* partsOf(source: EntrySource, count = 500): AsyncGenerator<Array<[key: ByteKey, value: Buffer]>> {
   try {
     for (let part = await source.next(count); part.length > 0; part = await source.next(count)) yield part

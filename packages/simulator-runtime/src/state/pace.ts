@@ -1,43 +1,46 @@
 import { setImmediate as nextTurn, setTimeout as wait } from 'node:timers/promises'
 
 export interface PaceInit {
-  /** Returns a counter of incoming calls. While no calls arrive, the work runs without pauses. Default: calls always arrive. */
+  /** Returns a counter of incoming calls. While no calls arrive, the work runs without pauses. Without this function, the work always pauses. */
   readonly calls?: () => number
-  /** Returns whether the database lags behind its writes. More writes would soon make it stall, also those of commands. */
+  /** Returns whether the database's compaction lags behind its writes. More writes would soon stall the database, which would also block commands. */
   readonly isLagging?: () => boolean
-  /** Ends the current pause and all later ones, because calls wait for the end of the work. */
+  /** Aborting this signal ends the current pause and skips all later pauses. Abort it when calls are waiting for the work to finish. */
   readonly signal?: AbortSignal
 }
 
 /** While calls arrive, background work gets at most this share of the time. */
 const shareMax = 3 / 4
-/** Background work gets at least an eighth of the time, so that it ends on a busy machine too. A pause is then seven times as long. */
+/**
+ * A pause is at most seven times as long as the work before it. So background work gets at least an eighth of the time, and finishes even
+ * on a busy machine.
+ */
 export const restFactor = 7
-/** While the database lags, a pause is at most this many times as long as the work before it. */
+/** While the database's compaction lags, a pause is at most this many times as long as the work before it. */
 const laggingFactor = 31
 /** A process counts as idle when no call has arrived for this long. */
 const quietMs = 100
 const lookAgainMs = 5
-/** The load of a process is an average over about this much time of pauses. */
+/** The load of the process is measured during pauses, as a moving average over about this many milliseconds. */
 const loadSpanMs = 100
-/** Up to the first load, the pauses are as short as they may be. At the second, they are as long as they may be. */
+/** The pauses are shortest while the load of the process is at most `loadMin`, and longest once it reaches `loadMax`. */
 const loadMin = 0.45
 const loadMax = 0.7
 
-/** Returns the share of the time that background work gets at a load of the process. */
+/** Returns the fraction of time that background work may use at the given load of the process. */
 function shareAt(load: number): number {
   const shareMin = 1 / (1 + restFactor)
   return shareMax - ((shareMax - shareMin) * Math.max(0, load - loadMin)) / (loadMax - loadMin)
 }
 
-/** Paces one piece of background work, which runs in short steps, so that calls come first. */
+/** Throttles one background task by pausing between its short steps, so that calls have priority. */
 export class Pace {
   readonly #init: PaceInit
   #calls: number | undefined
   #calledMs = -Infinity
-  /** The share of the recent pauses in which the process had other work. */
+  /** The load of the process: the fraction of the recent pauses during which its event loop was busy. */
   #load = 0
-  /** The time that earlier pauses were too short, because timers count whole milliseconds. Negative if they were too long. */
+  /** The pause time that is still owed, because timers only count whole milliseconds. Negative if earlier pauses were too long. */
   #owedMs = 0
   #restedMs = performance.now()
   #step = { busyMs: 0, waitedMs: 0 }
@@ -47,23 +50,25 @@ export class Pace {
     this.#calls = init.calls?.()
   }
 
-  /** Runs a read or write of the current step. Most of it happens on another thread, so the next pause counts its two parts apart. */
+  /**
+   * Runs a database read or write of the current step. It measures the time on this thread and the wait for the disk separately, because
+   * the next pause treats them differently.
+   */
   async onDisk<T>(access: () => Promise<T>): Promise<T> {
     const before = performance.eventLoopUtilization()
     const result = await access()
     const { active, idle } = performance.eventLoopUtilization(before)
-    // Calls run meanwhile, and their time is not the step's.
+    // Calls also run during the disk access, so subtract their estimated share of the busy time.
     this.#step.busyMs += active * (1 - this.#load)
     this.#step.waitedMs += idle
     return result
   }
 
   /**
-   * Pauses after a step, and lets other events run in any case. The pause grows with the step's work and with the load of the process. It
-   * lasts at least as long as the step has waited for the disk, so that a slow disk has time for calls too.
-   *
-   * @param tookMs how long the step has blocked calls, apart from {@link onDisk}
-   * @param factorMax how many times as long as the work the pause may be, unless the database lags
+   * Pauses after a step of the work, and always yields to the event loop. The pause grows with the step's work and with the load of the
+   * process. It lasts at least as long as the step has waited for the disk, so that a slow disk also has time for calls.
+   * @param tookMs how long the step has blocked calls, not counting {@link onDisk}
+   * @param factorMax the maximum ratio of pause to work. A pause can be longer while the database lags.
    */
   async rest(tookMs = 0, factorMax = restFactor): Promise<void> {
     const begunMs = performance.now()
@@ -71,7 +76,7 @@ export class Pace {
     this.#step = { busyMs: 0, waitedMs: 0 }
     const workMs = tookMs + busyMs
     const share = shareAt(this.#load)
-    // In a busy process, a step waits for its turn several times. The longest pause is shorter by that time.
+    // In a busy process, a step also waits for the event loop several times. Subtract that waiting time from the maximum pause.
     const queuedMs = Math.max(0, begunMs - this.#restedMs - workMs)
     const pauseMs = Math.min(workMs * (1 / share - 1), workMs * factorMax - queuedMs)
     if (this.#isCalled(begunMs)) this.#owedMs += Math.max(pauseMs, waitedMs)
@@ -102,7 +107,7 @@ export class Pace {
     const before = performance.eventLoopUtilization()
     await this.#wait(this.#owedMs)
     const { idle, active, utilization } = performance.eventLoopUtilization(before)
-    // A pause that was much too long earns no credit, because steps without pauses would follow.
+    // Credit at most 1 ms for a pause that was too long. Otherwise the next steps would run without any pauses.
     this.#owedMs = Math.max(-1, this.#owedMs - idle - active)
     this.#load += (Math.min(utilization, loadMax) - this.#load) * Math.min(1, (idle + active) / loadSpanMs)
   }

@@ -1,15 +1,16 @@
 import type { EntrySource } from './access.js'
 import type { ByteKey, KeyRange } from './layer.js'
 
-/** A source of a query's result, besides the state and the headers. */
+/** Something on which a query's result can depend, besides the state and the HTTP headers. */
 export type QueryInput = 'caller' | 'members' | 'peers' | 'random' | 'time'
 
 /**
- * Records what one run of a watched query reads. It gets database keys, so it covers the states of all simulation objects that take part.
+ * Records what one run of a watched query reads. It records full database keys, so it also covers the states of the simulation objects that
+ * the query passes through.
  */
 export class ReadSet {
   readonly keys = new Set<ByteKey>()
-  /** Names in lower case, including those that the request lacks. */
+  /** The lower-case names of the HTTP headers that the query has read, including headers that the request does not have. */
   readonly headers = new Set<string>()
   readonly inputs = new Set<QueryInput>()
   readonly #scans = new Map<EntrySource, KeyRange>()
@@ -23,7 +24,10 @@ export class ReadSet {
     this.headers.add(name)
   }
 
-  /** Records how far the query reads a range. So a write to an old message does not rerun a query for the newest ten. */
+  /**
+   * Wraps an iterator, and records how far the query actually reads the range. For example, a write to an old message then does not rerun a
+   * query for the newest ten.
+   */
   trackScan(source: EntrySource, range: KeyRange, reverse: boolean): EntrySource {
     return {
       next: async count => {

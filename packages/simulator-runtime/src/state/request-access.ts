@@ -69,7 +69,7 @@ export class QueryAccess extends Revocable implements Access {
     return this.guarded(this.#reads?.trackScan(source, range, reverse) ?? source)
   }
 
-  /** Call this once, when the query ends. */
+  /** Releases the query's snapshot of the database. Call this method once, when the query ends. */
   release(): void {
     this.#store.release(this.#epoch)
   }

@@ -14,41 +14,41 @@ import { partsOf, storedEntries } from './merged-entries.js'
 import { prefixRange } from './view.js'
 import { prefixOf, spacesOf, withinSpace } from './spaces.js'
 
-/** Data of a version that the peer has rolled back or unloaded. */
+/** The data of a version that the peer has rolled back or unloaded. It is kept in the folder `aside` until the operator deletes it. */
 export interface SetAside {
   readonly version: number
   /** A folder with the version's files, or a file with one JSON line for each entry of its state. */
   readonly path: string
-  /** False while the entries are still in the database, for example because the disk has no room for the file. */
+  /** False while the entries are still in the database, for example because the disk has no space for the file. */
   readonly isComplete: boolean
 }
 
 const folder = 'aside'
 const asideName = /^version-([1-9]\d{0,8})\.[\w.-]+$/
 const partial = '.partial'
-/** Writing a state to a file leaves this much disk space to the running version. */
+/** The export of a state stops if less than this much disk space would remain for the running version. */
 const spareBytes = 32 * 1024 * 1024
 
-/** Marks states as holding writes of `version` that no other state has. */
+/** Marks states as holding writes of `version` that no other state has. A marked state is exported for the operator instead of being deleted. */
 export function markUnique(meta: StateMeta, spaces: readonly string[], version: number): StateMeta {
   return { ...meta, unique: { ...Object.fromEntries(spaces.map(space => [space, version])), ...meta.unique } }
 }
 
-/** Removes the mark of a state whose writes are now safe elsewhere. */
+/** Removes the mark that protects a state from deletion, once its writes are safe elsewhere. */
 export function unmarkUnique({ unique = {}, ...meta }: StateMeta, space: string | undefined): StateMeta {
   const others = Object.entries(unique).filter(([each]) => each !== space)
   return others.length === 0 ? meta : { ...meta, unique: Object.fromEntries(others) }
 }
 
-/** Lists the marked states that are out of use, each with its version. */
+/** Lists the states that are no longer in use but hold writes that no other state has. Each comes with the version that wrote it. */
 export function dueToSetAside({ unique = {}, ...meta }: StateMeta): Array<[space: string, version: number]> {
   const used = spacesOf(meta)
   return Object.entries(unique).filter(([space]) => !used.has(space))
 }
 
-/** Returns where a state is set aside, and creates the folder for that. */
+/** Returns the path to which a state is exported for the operator, and creates its parent folder `aside`. */
 export async function makeAsidePath(directory: string, space: string, version: number): Promise<string> {
-  // Both values come from a record that a host may have forged.
+  // Validate the name, because `version` and `space` come from the `meta` record, which the author's code in a host could have forged.
   const name = `version-${version}.${space}`
   invariant(asideName.test(name), 'the name of a state that is set aside stays in its folder')
   await noLinks.makeFolder(join(directory, folder))
@@ -56,7 +56,10 @@ export async function makeAsidePath(directory: string, space: string, version: n
   return join(directory, folder, name)
 }
 
-/** Writes the entries of a state to a file, if it has any. It is safe to repeat. @throws InstarError DiskFull */
+/**
+ * Writes the entries of a state to a JSON Lines file in the folder `aside`. Does nothing if the state is empty. It is idempotent.
+ * @throws InstarError DiskFull
+ */
 export async function setAside(place: Place, space: string, version: number, signal: AbortSignal): Promise<void> {
   const { db, directory } = place
   const { lower, upper } = prefixRange(prefixOf(space))
@@ -70,7 +73,7 @@ export async function setAside(place: Place, space: string, version: number, sig
   await syncPath(dirname(path))
 }
 
-/** Lists the data that is set aside below a directory. It needs no host. */
+/** Lists the data of undone versions that is kept in the folder `aside` of a directory. It works without a running host. */
 export function listSetAside(directory: string): SetAside[] {
   const aside = join(directory, folder)
   return noLinks.list(aside).flatMap(name => {
@@ -98,7 +101,7 @@ async function writeEntries({ db, directory }: Place, space: string, file: FileH
       }
     })
   } catch (error) {
-    // Free the disk space, but keep the empty file, so that the status reports the waiting state.
+    // Free the disk space, but keep the empty file, so that the peer's status shows that this export is still pending.
     await file.truncate()
     throw error
   }

@@ -4,7 +4,7 @@ import { sizeOnDisk } from './database.js'
 import { listSpaces, prefixOf } from './spaces.js'
 import { afterPrefix } from './view.js'
 
-/** Lists the old states that are kept for the operator. `measure` returns the size of one in bytes. */
+/** Lists the old states that are kept for the operator. `measure` returns the size of one state in bytes. */
 export async function oldStates(
   { kept = [], unique = {} }: StateMeta,
   measure: (spaces: StateSpaces) => Promise<number>

@@ -6,9 +6,10 @@ import { afterPrefix, prefixRange } from './view.js'
 const dataPrefix: ByteKey = 'd!'
 const deletedAtOnce = 500
 
-/** The keys of all states. Sessions, timers and the outbox lie outside. */
+/** The key range that contains the states of the object and of all simulation objects. Sessions, timers and the outbox lie outside this range. */
 export const allStates = prefixRange(dataPrefix)
 
+/** Returns the key prefix of a key space. A key space is the named range of database keys that holds one state. */
 export function prefixOf(space: string): ByteKey {
   return `${dataPrefix}${space}!`
 }
@@ -23,7 +24,10 @@ export function notesPrefixOf(space: string): ByteKey {
   return prefixOf(`${space}.notes`)
 }
 
-/** Returns the space for the entries that a reverse transform sets aside while it builds `space`. */
+/**
+ * Returns the name of the key space for entries that lose data in a rollback. A reverse transform saves them there for the operator while
+ * it builds `space`.
+ */
 export function asideSpaceOf(space: string): string {
   return `${space}.lossy`
 }
@@ -48,7 +52,7 @@ export function undoSpaceOf({ spaces }: StateMeta): string {
   return `${spaces.object}.timers`
 }
 
-/** Lists all spaces that a record names. Any other space may be deleted. */
+/** Returns all key spaces to which the `meta` record refers. Any other key space may be deleted. */
 export function spacesOf(meta: StateMeta): ReadonlySet<string> {
   const { before, prepared, walked, kept = [], unique = {} } = meta
   return new Set([
@@ -87,7 +91,7 @@ export async function deleteOtherSpaces(
     from = afterPrefix(prefix)
     if (isNamed(space)) continue
     deleted++
-    // Each part begins where the last one has ended. A search from the start would have to skip all entries that are already deleted.
+    // Each chunk begins where the previous one has ended. A search from the start would have to skip all entries that are already deleted.
     for (let gte = toBytes(prefix); ;) {
       const begunMs = performance.now()
       const lte = (await db.keys({ gte, lt: toBytes(from), limit: deletedAtOnce }).all()).at(-1)
@@ -107,7 +111,7 @@ async function nextSpace(db: Database, from: ByteKey): Promise<string | undefine
   return text.slice(0, text.indexOf('!'))
 }
 
-/** Lists the spaces of the object and of its simulation objects. */
+/** Lists the key spaces of the object and of its simulation objects. */
 export function listSpaces({ object, past, future }: StateSpaces): string[] {
   return [object, ...Object.values(past), ...Object.values(future)]
 }

@@ -14,7 +14,7 @@ export interface Epoch {
 interface StoreOptions {
   readonly sync: boolean
   readonly onBroken: (error: unknown) => void
-  /** Gets each batch when it has its durability, and queries can see it. */
+  /** Called with each batch once it is as durable as the class requires, and queries can see it. */
   readonly onStored?: (layer: Layer) => void
 }
 
@@ -41,7 +41,7 @@ export class Store {
   /** True if the next batch must be synced, even if the class does not require it. */
   #syncNext = false
   #asidesCount = 0
-  /** True if a background write has run since the last batch began. Such a write may be unsynced, whatever the durability. */
+  /** True if a background write has run since the last batch began. Such a write may be unsynced, even if the class requires synced writes. */
   #hasWrittenAside = false
   commits = 0
 
@@ -139,7 +139,7 @@ export class Store {
     }
   }
 
-  /** Returns the newest stored state. The caller must release it. */
+  /** Returns the current read epoch, through which a query sees a consistent state. The caller must pass it to `release` afterwards. */
   acquire(): Epoch {
     this.#epoch.readers++
     return this.#epoch
@@ -237,12 +237,15 @@ function closeSnapshot(epoch: Epoch): void {
   epoch.snapshot = undefined
 }
 
-/** Writes a layer in one batch, without the queue of a {@link Store}. A power cut can undo the write until a later one is synced. */
+/**
+ * Writes the buffered changes in one batch, bypassing the queue of a {@link Store}. A power cut can undo this write until a later write is
+ * synced.
+ */
 export async function writeLayer(db: Database, layer: Layer): Promise<void> {
   await db.batch(toOperations(layer))
 }
 
-/** Writes a layer in one synced batch, without the queue of a {@link Store}. */
+/** Writes the buffered changes in one synced batch, bypassing the queue of a {@link Store}. */
 export async function writeLayerSynced(db: Database, layer: Layer): Promise<void> {
   await db.batch(toOperations(layer), { sync: true })
   await syncOlderLogs(db)

@@ -26,7 +26,10 @@ export async function runTimers(host: HostRuntime, now: () => number): Promise<v
   if (errors.length > 0) throw errors[0]
 }
 
-/** Returns the due timers, and when to ask again. @param underWay the names of the timers that still run */
+/**
+ * Takes the due timers from the host, and returns the calls that run them. `nextMs` is the time at which to poll again.
+ * @param underWay the names of the timers that are still running
+ */
 export async function takeDueTimers(
   host: HostRuntime,
   underWay: readonly string[] = []

@@ -1,11 +1,11 @@
 import { parseTraceparent, type CallError } from '@instar/core'
 import type { CallRequest, ResponseHead } from '../host-types.js'
 
-/** An HTTP caller in a test. It sends back the cookies that it gets, whatever their path, domain or age, and follows no redirect. */
+/** An HTTP client for tests. It sends back all cookies that it receives, whatever their path, domain or age, and does not follow redirects. */
 export class TestBrowser {
   /** The headers of the next calls, including `cookie`. A test may change them. */
   readonly headers: Headers
-  /** The headers that the last call has set. Only a redirect and an `HttpFailed` have a status. */
+  /** The response headers of the last call. `status` is set only for a redirect or an `HttpFailed` error. */
   response: { readonly status: number | undefined; readonly headers: Headers } = {
     status: undefined,
     headers: new Headers()
@@ -21,7 +21,7 @@ export class TestBrowser {
     return { http: { headers, answered: () => undefined }, traceparent: parseTraceparent(headers['traceparent']) }
   }
 
-  /** Takes the response to a call that has ended at the time `nowMs`. @hidden */
+  /** Records the response headers of a call that has ended at the time `nowMs`, and updates the cookies. @hidden */
   receive(head: ResponseHead | undefined, nowMs: number): void {
     this.response = { status: head?.status, headers: new Headers(head?.headers.map(each => [...each])) }
     for (const line of this.response.headers.getSetCookie()) {
@@ -38,7 +38,7 @@ export class TestBrowser {
     }
   }
 
-  /** Takes the error of a call. @hidden */
+  /** Records the HTTP status and headers of a failed call, and updates the cookies. @hidden */
   receiveError(error: CallError, nowMs: number): void {
     const { status, headers: list = [] } = error.detail.http ?? {}
     const headers = list.flatMap((name, at) => (at % 2 === 0 ? [[name, list[at + 1] ?? ''] as const] : []))

@@ -22,7 +22,7 @@ import { createStub } from '../call/peer-calls.js'
 
 /** The input of {@link createTestNetwork}. */
 export interface TestNetworkInit {
-  /** The first nodes by name. The name is the node's `ctx.id`. The nodes may run different classes and versions. */
+  /** The initial nodes, by name. The name is the node's `ctx.id`. The nodes may run different classes and versions. */
   readonly nodes: Readonly<Record<string, TestNodeInit>>
   /** An empty directory. The test must remove it afterwards. */
   readonly directory: string
@@ -51,7 +51,7 @@ export interface NodeCall {
 const firstMs = Date.UTC(2026, 0, 1)
 const clientCallMs = 30_000
 const delayMsMax = { fast: 10, slow: 3000 }
-/** A real peer has the same limit. */
+/** The maximum number of peers that a call may pass through. A real peer has the same limit. */
 const hopsMax = 32
 
 /** Creates several objects in this process that can call each other. The seed decides the order of their calls and timers. */
@@ -59,15 +59,18 @@ export function createTestNetwork(init: TestNetworkInit): Promise<TestNetwork> {
   return TestNetwork.open(init)
 }
 
-/** Nodes in one process, on a virtual clock. Time passes only in {@link run}, in {@link until}, and in the calls of {@link at}. */
+/**
+ * A simulated network of nodes in one process, on a virtual clock. Time passes only in {@link run}, in {@link until}, and in the calls of
+ * {@link at}.
+ */
 export class TestNetwork {
-  /** The share of messages that take up to three seconds. The others take up to 10 ms. */
+  /** The fraction of messages that are slow, and take up to three seconds. The others take up to 10 ms. */
   slowShare = 0.1
   readonly #init: TestNetworkInit
   readonly #clock = new VirtualClock()
   readonly #nodes = new Map<string, TestNode>()
   readonly #draws = new Map<string, number>()
-  /** The nodes that have not heard of the last change of the members. */
+  /** The nodes that have not yet received the latest list of members. */
   readonly #uninformed = new Set<TestNode>()
   #seed: number
   #added = 0
@@ -87,17 +90,17 @@ export class TestNetwork {
     return network
   }
 
-  /** The network's time in milliseconds since 1970. It begins with the year 2026. */
+  /** The network's virtual time, in milliseconds since 1970. It starts on 1 January 2026. */
   get nowMs(): number {
     return firstMs + Math.floor(this.#clock.elapsedMs)
   }
 
-  /** Whether all nodes have heard of the last {@link join} or {@link remove}. */
+  /** Whether all nodes have received the list of members after the last {@link join} or {@link remove}. */
   get agreesOnMembers(): boolean {
     return this.#uninformed.size === 0
   }
 
-  /** The number of calls of `ctx.after` that wait for a node of this network. */
+  /** The number of calls that `ctx.after` has queued for nodes of this network, and that are not yet delivered. */
   get queuedCalls(): number {
     const queued = [...this.#nodes.values()].flatMap(
       node => node.object.host.outbox()?.list({ countMax: Infinity }) ?? []
@@ -105,7 +108,7 @@ export class TestNetwork {
     return queued.filter(({ peer }) => this.#nodes.has(peer)).length
   }
 
-  /** Returns the calls of `ctx.after` that a node has given up. */
+  /** Returns a node's dead letters: the calls that it has queued with `ctx.after` and has given up. */
   deadLetters(name: string): readonly DeadLetter[] {
     const queue = this.#node(name).object.host.deadLetters()
     if (queue === undefined)
@@ -113,14 +116,17 @@ export class TestNetwork {
     return queue.list({ countMax: Infinity })
   }
 
-  /** Returns the methods of one version at one node. Each call runs the network until its answer. */
+  /** Returns a stub with the methods of one version at one node. Each call runs the network until its response arrives. */
   at<C extends Contract>(name: string, version: number, contract: C, browser?: TestBrowser): StubOf<C> {
     return createStub(contract, (method, args) =>
       this.until(this.begin(name, version, method, args, undefined, browser))
     )
   }
 
-  /** Begins a client's call, and lets no time pass. The call has 30 seconds, and is not retried. @throws CallError */
+  /**
+   * Starts a client's call without advancing the virtual time. The call has a timeout of 30 seconds, and is not retried.
+   * @throws CallError
+   */
   async begin(
     name: string,
     version: number,
@@ -138,7 +144,7 @@ export class TestNetwork {
       })
   }
 
-  /** Lets virtual time pass. Messages arrive, and due timers run. */
+  /** Advances the virtual time by `ms`. Meanwhile messages arrive, and due timers run. */
   run(ms: number): Promise<void> {
     return this.until(new Promise(resolve => this.#clock.after(ms, resolve)))
   }
@@ -154,7 +160,7 @@ export class TestNetwork {
     return promise
   }
 
-  /** Takes a step of an upgrade at one node, and lets no time pass: `change('ada', object => object.upgrade())`. */
+  /** Performs one upgrade step at one node without advancing the virtual time, such as `change('ada', object => object.upgrade())`. */
   change(
     name: string,
     step: (
@@ -168,7 +174,7 @@ export class TestNetwork {
     })
   }
 
-  /** Kills a node. It loses its running calls and its messages under way, and stays down until {@link restart}. */
+  /** Kills a node. Its running calls and its messages in flight are lost, and it stays down until {@link restart}. */
   crash(name: string): Promise<void> {
     return this.#alone(() => {
       const node = this.#node(name)
@@ -195,7 +201,7 @@ export class TestNetwork {
     this.#announce()
   }
 
-  /** Adds a member. The other nodes hear of it one by one. */
+  /** Adds a node as a member. Each other node receives the new list of members after its own network delay. */
   join(name: string, init: TestNodeInit): Promise<void> {
     return this.#alone(async () => {
       for (const node of this.#nodes.values()) this.#uninformed.add(node)
@@ -204,7 +210,7 @@ export class TestNetwork {
     })
   }
 
-  /** Kills a member for good. The other nodes hear of it one by one. */
+  /** Kills a node and removes it from the members permanently. Each other node receives the new list of members after its own network delay. */
   async remove(name: string): Promise<void> {
     await this.crash(name)
     this.#nodes.delete(name)
@@ -263,7 +269,7 @@ export class TestNetwork {
     )
   }
 
-  /** Carries a call until it has an answer, its deadline passes, or its sender cancels it. */
+  /** Sends a call to another node. Ends when the response arrives, the deadline passes, or the sender cancels the call. */
   #send(from: TestNode, call: OutgoingCall): Promise<Uint8Array> {
     const { promise, resolve, reject } = Promise.withResolvers<Uint8Array>()
     const giveUp = (): void =>
@@ -273,13 +279,14 @@ export class TestNetwork {
     const attempt = (): void =>
       void this.#attempt(from, call, endMs).then(resolve, (error: unknown) => {
         const mayRetry = error instanceof CallError && isRetryable(error.code) && error.detail.executed === 'no'
-        // A real peer retries until the deadline. Giving up earlier shows the same error without a long outage. The outbox retries by itself.
+        // Retry only half of the time. A real peer retries until the deadline, but giving up early produces the same error without a long
+        // outage. Calls from the outbox are not retried here, because the outbox does that itself.
         const retries = mayRetry && call.request === undefined && this.#draw(`retry ${from.name} ${call.peer}`) < 0.5
         if (!retries) return reject(error)
         this.#clock.after(200, () => (call.signal.aborted || this.nowMs >= endMs ? giveUp() : attempt()))
       })
     attempt()
-    // Node warns if more than ten calls listen to one signal, so each call gets its own.
+    // Give each call its own signal, because Node warns if one signal has more than ten listeners.
     const signal = AbortSignal.any([call.signal])
     signal.addEventListener('abort', giveUp)
     return promise.finally(() => {
@@ -329,14 +336,14 @@ export class TestNetwork {
     return new Promise(resolve => this.#clock.after(delayMs, resolve))
   }
 
-  /** Returns the next number from 0 to 1 for a purpose. */
+  /** Returns the next seeded random number from 0 to 1. Each `purpose` has its own independent sequence. */
   #draw(purpose: string): number {
     const count = this.#draws.get(purpose) ?? 0
     this.#draws.set(purpose, count + 1)
     return Number.parseInt(hash('sha256', `${this.#seed} ${purpose} ${count}`).slice(0, 12), 16) / 2 ** 48
   }
 
-  /** Runs work after all earlier work, while the hosts are idle. */
+  /** Runs `work` after all work that was queued earlier. Waits until the hosts are idle, both before and afterwards. */
   #alone(work: () => void | Promise<void>): Promise<void> {
     return this.#inTurn(async () => {
       await this.#settle()
@@ -345,7 +352,10 @@ export class TestNetwork {
     })
   }
 
-  /** Waits until the hosts are idle. A host writes at the end of a turn of the event loop, so two turns without a write show that. */
+  /**
+   * Waits until the hosts are idle. A host writes at the end of an event loop iteration, so two iterations without a write show that no
+   * write is pending.
+   */
   async #settle(): Promise<void> {
     for (;;) {
       const writes = this.#writes
@@ -353,13 +363,14 @@ export class TestNetwork {
       await nextTurn()
       if (writes !== this.#writes) continue
       if ([...this.#nodes.values()].filter(node => node.isWorking()).length === 0) return
-      // A node's work, such as a password hash, may wait in Node's thread pool. The file access waits in the same queue.
+      // A node's work, such as hashing a password, may be queued in Node's thread pool. A file access goes through the same queue, so
+      // waiting for it lets that work advance.
       await Promise.allSettled([sleep(1), access(this.#init.directory)])
     }
   }
 }
 
-/** Does the work of the receiver's peer, which refuses some calls before they reach the host. */
+/** Delivers a call to a node. Like a real peer, it rejects some calls before they reach the host. */
 async function deliver({ object, name }: TestNode, call: OutgoingCall, from: string): Promise<Uint8Array> {
   if (call.hops > hopsMax) throw new CallError('TooManyHops', { message: `the calls form a loop: ${call.trail}` })
   const version = object.versionFor(call)

@@ -8,7 +8,7 @@ import { takeDueTimers, type TimerCall } from './run-timers.js'
 import { createTestObject, drainMs, type TestMember, type TestObject, type TestObjectInit } from './test-object.js'
 import { VirtualDeadlines, type VirtualClock } from './virtual-clock.js'
 
-/** One node of a test network. */
+/** The options for one node of a test network. */
 export interface TestNodeInit
   extends Pick<TestObjectInit, 'versions' | 'start' | 'lowest' | 'config'>, Pick<TestMember, 'labels' | 'groups'> {
   /** How far this node's `ctx.now()` is ahead of the network's time. Default: 0. */
@@ -16,7 +16,7 @@ export interface TestNodeInit
   readonly overrides?: Partial<Pick<HostRuntimeInit, 'log' | 'limits' | 'onSimulationFailed' | 'onCallEnded'>>
 }
 
-/** What a node gets from its network. */
+/** The clock, the random numbers and the callbacks that the test network provides to a node. */
 interface Surroundings extends Pick<HostRuntimeInit, 'outgoing' | 'now'> {
   readonly clock: VirtualClock
   readonly directory: string
@@ -26,12 +26,15 @@ interface Surroundings extends Pick<HostRuntimeInit, 'outgoing' | 'now'> {
 }
 
 /**
- * A call that awaits neither its state nor another node counts as hanging after this many polls, which take about two seconds. A timeout
- * would fail correct calls on a busy machine.
+ * A running call that is not waiting for another node counts as hanging after this many polls, which take about two seconds. Polls are
+ * counted because a timeout would fail correct calls on a busy machine.
  */
 const ownWorkPollsMax = 2000
 
-/** A test object that runs its timers on a virtual clock. Its state is in memory, because a disk would decide the order of events. */
+/**
+ * A test object that runs its timers on a virtual clock. Its state is in memory, because disk timing would make the order of events
+ * unpredictable.
+ */
 export class TestNode {
   readonly name: string
   readonly init: TestNodeInit
@@ -82,7 +85,10 @@ export class TestNode {
     })
   }
 
-  /** Whether the node does work that ends without the help of the network or the clock. Each call counts as a poll. */
+  /**
+   * Whether the node is busy with work that will finish without a message or a clock tick. Each call of this method counts towards
+   * {@link ownWorkPollsMax}.
+   */
   isWorking(): boolean {
     const { cleaning, running } = this.object.host.stats()
     if (running > 0 && this.#openCalls === 0) return this.#ownWorkPolls++ < ownWorkPollsMax
@@ -90,7 +96,10 @@ export class TestNode {
     return cleaning
   }
 
-  /** Waits for a change of the object. If the change replaces the host, it cuts off the calls that wait for other nodes. */
+  /**
+   * Waits for an operation on the object, such as an upgrade. If the operation replaces the host, aborts the calls that are waiting for
+   * other nodes.
+   */
   async finish(change: Promise<unknown>, settle: () => Promise<void>): Promise<void> {
     const done = change.then(() => true)
     while (!(await Promise.race([done, sleep(1, false)]))) {

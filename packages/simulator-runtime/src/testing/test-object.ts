@@ -92,7 +92,7 @@ export interface TestCall {
   readonly remainingMs?: number
   readonly caller?: string
   readonly signal?: AbortSignal
-  /** Sends its headers with the call, and gets those of the response. */
+  /** The simulated HTTP client. It adds its headers to the call, and receives the response headers. */
   readonly browser?: TestBrowser | undefined
 }
 
@@ -159,7 +159,7 @@ export class TestObject {
     return this.#host
   }
 
-  /** Returns the methods of one version, as a caller sees them. With a browser, the calls have headers. */
+  /** Returns a stub with the methods of one version, as a caller sees them. If `browser` is given, the calls carry its HTTP headers. */
   at<C extends Contract>(version: number, contract: C, browser?: TestBrowser): StubOf<C> {
     return createStub(contract, (method, args) => this.call(version, method, args, { browser }))
   }
@@ -190,18 +190,22 @@ export class TestObject {
     return decodeValue(answer)
   }
 
-  /** Returns the first version that has the contract of another test object's call. @hidden */
+  /** Returns the first version of this object with the contract that another test object is calling. @hidden */
   versionFor({ contractId }: OutgoingCall): number | undefined {
     return this.#plans.revisionWith(contractId)
   }
 
-  /** Whether the contract of a version has been introduced, and not retired. */
+  /** Whether the object serves this version: its contract has been introduced, and has not been retired. */
   serves(version: number): boolean {
     const { lowest, highest } = this.#servedVersions
     return version >= this.#plans.revisionOf(lowest) && this.#plans.revisionOf(version) <= highest
   }
 
-  /** Answers a call that the test object `from` has passed to its `overrides.outgoing`. This connects test objects. @throws CallError */
+  /**
+   * Handles a call that the test object `from` has passed to its `overrides.outgoing`. Use this method to connect test objects to each
+   * other.
+   * @throws CallError
+   */
   async answer({ request, ...call }: OutgoingCall, from: string): Promise<Uint8Array> {
     const revision = this.#plans.revisionWith(call.contractId)
     if (revision === undefined)
@@ -229,8 +233,8 @@ export class TestObject {
   }
 
   /**
-   * Sets the result of `ctx.members(contract)`. At first, this object is the only member of every class. {@link runTimers} runs the method
-   * `onMembersChanged`.
+   * Sets the result of `ctx.members(contract)`. At first, this object is the only member of every class. Call {@link runTimers} afterwards
+   * to run the method `onMembersChanged`.
    */
   setMembers({ name }: Contract, members: readonly TestMember[]): void {
     const own = this.#init.versions.map(each => (each.instar === 'class' ? each : each.to).contract.name)

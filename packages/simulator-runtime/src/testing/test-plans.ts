@@ -42,7 +42,7 @@ interface TestPlansInit {
   readonly versions: TestVersions
   readonly durability?: HostPlan['durability']
   readonly transformMs?: number
-  /** See `TestObjectInit`. */
+  /** Whether to keep a copy of the old state for a rollback. See `TestObjectInit`. */
   readonly keepBefore?: boolean | 'ifNeeded'
   readonly programPort?: number | undefined
 }
@@ -60,7 +60,10 @@ export class TestPlans {
     this.#distinctRevisions = [...new Set(this.#revisions)]
   }
 
-  /** @param from the version that `rollBack` leaves */
+  /**
+   * Builds the host plan for the given versions.
+   * @param from in a rollback, the version that is being undone
+   */
   planOf(served: ServedVersions, rollBack?: Rollback['by'], from = served.current + 1): HostPlan {
     const { current, lowest, highest } = served
     const undoneExtensions = rollBack === 'exact' ? this.#listExtensions(current, from) : []
@@ -119,7 +122,7 @@ export class TestPlans {
     return this.#init.versions[version - 1]
   }
 
-  /** Returns the next version that changes the contract. That version's module holds the simulation object for `revision`. */
+  /** Returns the next version that changes the contract. That version's module holds the past simulation object for `revision`. */
   #nextRevision(revision: number): number {
     return this.#revisions.find(each => each > revision) ?? revision
   }
@@ -128,7 +131,7 @@ export class TestPlans {
     return revision > 1 && this.#definitionOf(revision)?.instar === 'class'
   }
 
-  /** Returns the ids of the contracts that extensions bring after version `low`, up to `high`. */
+  /** Returns the contract ids of the extensions after version `low`, up to and including version `high`. */
   #listExtensions(low: number, high: number): string[] {
     const revisions = this.#distinctRevisions.filter(each => each > low && each <= high)
     const extensions = revisions.filter(each => this.#isExtension(each))
@@ -147,7 +150,10 @@ export class TestPlans {
     return { ...ref(revision), ...this.#contracts(revision), model: 'direct', isDerived: true }
   }
 
-  /** Takes a past simulation object from the newest class that replaces it, or else from its own upgrade. */
+  /**
+   * Plans a past simulation object. Its code comes from the newest class that provides a replacement for it, or else from the upgrade that
+   * defined it.
+   */
   #pastPlan(revision: number, current: number): SimulationPlan {
     const left = this.#nextRevision(revision)
     const model = this.#modelOf(left, 'past')
@@ -160,7 +166,7 @@ export class TestPlans {
     return { ...ref(left), ...this.#contracts(revision, this.#definitionOf(left)?.calls), model }
   }
 
-  /** Describes the served and the called contracts. */
+  /** Returns the plan fields that describe the contract that a revision serves, and the contracts that it calls. */
   #contracts(
     revision: number,
     calls: readonly DeclaredCall[] = []
@@ -238,7 +244,10 @@ export class TestPlans {
   }
 }
 
-/** All test objects of a process share these ids, because objects of different classes share no version numbers. */
+/**
+ * All contracts used in this process. A contract's index is its id. The list is global, because test objects of different classes cannot
+ * identify a contract by a version number.
+ */
 const contractsById: Contract[] = []
 
 function contractIdOf(contract: Contract): string {

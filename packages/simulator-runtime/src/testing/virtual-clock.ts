@@ -8,7 +8,7 @@ interface Task {
 
 /** A clock that jumps from one scheduled task to the next, so that waiting takes no real time. */
 export class VirtualClock {
-  /** The time since the start. It has fractions, which order the tasks within one millisecond. */
+  /** The virtual time since the start. It can be fractional, which orders the tasks within one millisecond. */
   elapsedMs = 0
   readonly #tasks = new Set<Task>()
 
@@ -29,7 +29,7 @@ export class VirtualClock {
     return true
   }
 
-  /** Removes and returns the tasks of one owner that are due within a time. */
+  /** Removes and returns the tasks of one owner that are due within the next `withinMs`. */
   take(owner: object, withinMs: number): readonly Task[] {
     const due = [...this.#tasks].filter(task => task.owner === owner && task.atMs <= this.elapsedMs + withinMs)
     for (const task of due) this.#tasks.delete(task)
@@ -54,7 +54,7 @@ export class VirtualDeadlines extends Deadlines {
     this.#clock.take(this, Infinity)
   }
 
-  /** Fires the deadlines of the next `ms` at once, while the time stands still for all other hosts. */
+  /** Immediately fires this host's deadlines that are due within the next `ms`. The clock does not advance, so other hosts are not affected. */
   skip(ms: number): void {
     for (const { run } of this.#clock.take(this, ms)) run()
   }

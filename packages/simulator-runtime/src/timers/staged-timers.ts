@@ -37,7 +37,10 @@ export class StagedTimers {
     this.#caller = toTimerCaller(caller)
   }
 
-  /** Returns the result of `ctx.setTimer`: one function for each command and flow. @throws CallError OutOfContract */
+  /**
+   * Returns the result of `ctx.setTimer`: a stub with one function for each command and flow. Calling such a function sets the timer.
+   * @throws CallError OutOfContract
+   */
   stub(facade: Facade, name: string, contract: Contract, options: TimerOptions): object {
     const flaw = flawOf(name, options)
     if (flaw !== undefined) throw outOfContract(facade, 'ctx.setTimer', flaw)
@@ -92,7 +95,10 @@ export class StagedTimers {
         )
   }
 
-  /** @throws CallError OutOfContract */
+  /**
+   * Stages the removal of a timer, for `ctx.clearTimer`.
+   * @throws CallError OutOfContract
+   */
   clear(facade: Facade, name: unknown): void {
     if (typeof name !== 'string') throw outOfContract(facade, 'ctx.clearTimer', 'the name must be a text')
     this.#stage(facade, [name, undefined])

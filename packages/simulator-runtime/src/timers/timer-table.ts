@@ -12,9 +12,9 @@ interface Summary {
   readonly counts: Readonly<Record<string, number>>
   /** The latest system time at which a timer was written. */
   readonly clockMs: number
-  /** The method and the hash of the members for which the timer of `onMembersChanged` was last set. */
+  /** The method name and the hash of the member list for which the `onMembersChanged` timer was last set. */
   readonly members?: string | undefined
-  /** The names of some timers that keep failing. Instar 0.4.0 does not update this list, so a reader checks each timer. */
+  /** The names of some timers that keep failing. Instar 0.4.0 does not update this list, so readers must check that each timer is still failing. */
   readonly failing?: readonly string[] | undefined
 }
 
@@ -34,7 +34,10 @@ export class TimerTable {
     this.#meta = meta
   }
 
-  /** @param layer writes that are not committed yet */
+  /**
+   * Returns the stored summary of all timers.
+   * @param layer writes that are not committed yet
+   */
   summary(layer?: Layer): Summary {
     const bytes = this.#read(summaryKey, layer)
     return bytes === undefined ? { counts: {}, clockMs: 0 } : (JSON.parse(bytes.toString()) as Summary)
@@ -71,7 +74,10 @@ export class TimerTable {
     })
   }
 
-  /** Notes the hashes of the calls that a run has queued, if a rollback would repeat this run. Call it after the timer's `put`. */
+  /**
+   * Records the hashes of the calls that a timer's run has queued, if a rollback would repeat that run. The repeated run then skips these
+   * calls. Call this method after the timer's `put`.
+   */
   markSent(layer: Layer, { name, dueMs }: Timer, hashes: readonly string[]): void {
     const meta = this.#meta()
     if (meta.before === undefined) return

@@ -21,7 +21,7 @@ export interface Timer {
   readonly nextMs: number
   /** The system time when this record was written. Used to correct the timer if the clock is set back. */
   readonly writtenMs: number
-  /** The hashes of the calls that the due run had already queued before a rollback undid that run. */
+  /** The hashes of the calls that this timer has already queued, in a run that a rollback has undone. The repeated run skips these calls. */
   readonly sent?: readonly string[]
 }
 
@@ -37,13 +37,16 @@ export const timerLimits = {
   callMsMax: 10_000,
   /** The timeout for one run of a timer's flow. */
   flowMsMax: 600_000,
-  /** While this many flows of timers run, further timers wait. */
+  /** The maximum number of flows that timers run at the same time. Further timers wait. */
   timerFlowsMax: 100
 } as const
 
 const retries = { retryMinMs: 1000, retryMaxMs: 600_000 }
 
-/** Whether five attempts in a row have failed, which takes half a minute. The last counted attempt may still run. */
+/**
+ * Whether at least five attempts in a row have failed, which takes half a minute. `attempts` must exceed five, because the last counted
+ * attempt may still be running.
+ */
 export function keepsFailing(timer: Timer | undefined): timer is Timer {
   return timer !== undefined && timer.attempts > 5
 }
@@ -81,7 +84,7 @@ export function encodeTimer(timer: Timer): Buffer {
   return Buffer.from(encodeValue(sent.length === 0 ? fields : [...fields, sent]))
 }
 
-/** Returns `undefined` for a record that this release cannot read. */
+/** Decodes a stored timer. Returns `undefined` if this release of Instar cannot read the record. */
 export function decodeTimer(bytes: Uint8Array): Timer | undefined {
   const record = decodeFields(bytes)
   if (record[0] !== format) return undefined

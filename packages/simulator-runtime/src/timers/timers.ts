@@ -37,7 +37,7 @@ export interface DueTimers {
 /** Selects one timer by its name, or all timers of a contract version. */
 export type TimerSelection = { readonly name: string } | { readonly revision: number }
 
-/** What a peer can do with the timers of its object. */
+/** The operations with which a peer polls, lists and clears the timers of its object. */
 export interface TimerControl {
   /** The number of all timers. */
   readonly count: number
@@ -66,14 +66,14 @@ const dueAtOnce = 32
 /** Backward clock jumps smaller than this are not corrected. They merely delay timers by the size of the jump. */
 const clockToleranceMs = 60_000
 
-/** The timers of one object. Every change happens in a command, or while no command runs. */
+/** Manages the timers of one object. Timers change only inside a command or between two commands, so changes never overlap. */
 export class Timers implements TimerControl {
   readonly #init: TimersInit
   readonly #table: TimerTable
   /** The latest time at which the peer will next ask for due timers. */
   #nextMs = Infinity
   #reported: readonly number[] = []
-  /** The field `members` of the summary, including a change that waits to be written. */
+  /** The value of `members` in the stored summary, including a change that is not written yet. */
   #members: string | undefined
 
   constructor(init: TimersInit) {
@@ -99,7 +99,7 @@ export class Timers implements TimerControl {
     this.#report(this.#revisions())
   }
 
-  /** Adds the change of a timer to the batch of a command. */
+  /** Adds the writes that set or remove a timer to the batch of a command. */
   put(layer: Layer, name: string, timer: Timer | undefined): void {
     this.#table.put(layer, name, timer)
     if (timer === undefined || (timer.nextMs >= this.#nextMs && this.#reported.includes(timer.revision))) return
@@ -137,9 +137,9 @@ export class Timers implements TimerControl {
   }
 
   /**
-   * Sets the timer of `onMembersChanged`, unless it was last set for the same method and members. One write stores the timer and the hash.
-   * So a host also notices the changes that came while it was down, and those whose run a rollback has undone.
-   *
+   * Sets the `onMembersChanged` timer, unless it was last set for the same method and the same members. The timer and the hash of the
+   * members are stored atomically. So the method also runs for changes that happened while the host was down, and runs again if a rollback
+   * has undone its run.
    * @param watched undefined if the running class has no such method
    */
   followMembers(watched: { readonly method: string; readonly hash: string } | undefined): void {
@@ -157,12 +157,12 @@ export class Timers implements TimerControl {
   }
 
   /**
-   * Returns the calls that a timer's command may send. A rollback to a copy makes a timer run again, but cannot take its calls back. So the
-   * second run leaves out each call that the first run has sent to another peer. Call this after `finish`.
+   * Returns the calls that a timer's command may send. A rollback to a copy makes a timer run again, but cannot undo the calls that it has
+   * sent. So the second run leaves out each call that the first run has sent to another peer. Call this method after `finish`.
    */
   withoutRepeatedCalls(layer: Layer, timer: Timer, queued: readonly Send[]): readonly Send[] {
     const sends = withoutSent(queued, timer.sent)
-    // The rollback does undo a call to this peer itself, whether or not it has been delivered.
+    // Calls to this peer itself must be sent again, because the rollback undoes them, whether or not they were delivered.
     const toOthers = sends.filter(({ peer }) => peer !== this.#init.peer)
     if (toOthers.length > 0) this.#table.markSent(layer, timer, toOthers.map(hashOfSend))
     return sends
@@ -227,7 +227,7 @@ export class Timers implements TimerControl {
     return Object.keys(this.#table.summary().counts).map(Number)
   }
 
-  /** Ignores a failed write. The store reports it, and the next host finds the same work to do. */
+  /** Like `#change`, but ignores a failed write. The store reports the failure, and the next host process repeats the change. */
   #tryChange(work: (layer: Layer) => void): Promise<void> {
     return this.#change(work).catch(() => undefined)
   }

@@ -1,5 +1,6 @@
-// A subscriber must learn that the state has gone back, even if it reconnects days later. So each watched version has a random history id
-// in the database. Each batch that takes the state back deletes the ids, and the next subscriber causes a new one.
+// A subscriber must find out that the state was rolled back or restored, even if it reconnects days later. So each watched version has a
+// random history id in the database. Each batch that rolls the state back deletes these ids, and a new id is created for the next
+// subscriber.
 
 import { randomBytes } from 'node:crypto'
 import { closing } from '@instar/core'
@@ -9,23 +10,27 @@ import { writeLayerSynced, type Store } from '../state/store.js'
 
 const historyKey = 'history'
 
-/** Adds to a batch that the state goes back. */
+/** Adds the deletion of all history ids to a batch that rolls the state back, so that subscribers get a reset. */
 export function withNewHistory(layer = new Layer()): Layer {
   layer.entries.set(historyKey, null)
   return layer
 }
 
-/** Records that a closed state comes from a backup. */
+/** Deletes the history ids of a state that was restored from a backup, so that subscribers get a reset. No host may have the state open. */
 export async function beginNewHistory(directory: string): Promise<void> {
   await closing(await openDatabase(directory), db => writeLayerSynced(db, withNewHistory()))
 }
 
-/** The history ids of an open state, by contract revision. */
+/** The random ids by which subscribers detect that the state was rolled back. Each contract revision has its own id. */
 export class Histories {
   readonly #store: Store
   readonly #ids: Map<number, string>
 
-  /** @param isServed a version that is out of service loses its id, because it can return without its data */
+  /**
+   * Loads the stored history ids.
+   * @param isServed whether the host serves a revision. Other revisions lose their id, because they may later be served again without their
+   *   data.
+   */
   constructor(store: Store, isServed: (revision: number) => boolean) {
     const stored = JSON.parse(store.read(historyKey)?.toString() ?? '[]') as Array<[number, string]>
     this.#store = store
@@ -43,7 +48,7 @@ export class Histories {
     return id
   }
 
-  /** No query waits for this write. A new id that is lost only causes a needless reset. */
+  /** Stores the ids in the background. If a crash loses a new id, subscribers only get an unnecessary reset. */
   #save(): void {
     const layer = new Layer()
     layer.entries.set(historyKey, Buffer.from(JSON.stringify([...this.#ids])))

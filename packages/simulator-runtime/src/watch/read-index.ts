@@ -13,19 +13,22 @@ interface RangeReaders {
   readonly ids: Set<number>
 }
 
-/** The package's own types do not resolve with Node's rules for modules. */
+/**
+ * The methods of the interval tree that this file uses. They are declared here, because the package's own types do not resolve with Node's
+ * module resolution.
+ */
 interface RangeTree {
   insert(bounds: [ByteKey, ByteKey], readers: RangeReaders): void
   remove(bounds: [ByteKey, ByteKey], readers: RangeReaders): void
   search(bounds: [ByteKey, ByteKey]): RangeReaders[]
 }
 
-/** The approximate memory of an entry, without its keys. */
+/** The approximate memory use of one index entry in bytes, not counting its keys. */
 const entryBytes = 256
-/** One run may take this part of the index. */
+/** The fraction of the index's memory that one run of a query may use. */
 const shareMax = 1 / 64
 
-/** Finds the runs that have read a key, in logarithmic time. */
+/** An index from database keys to the runs of watched queries that have read them. A lookup takes logarithmic time. */
 export class ReadIndex {
   readonly #bytesMax: number
   readonly #runs = new Map<number, StateReads>()
@@ -34,7 +37,10 @@ export class ReadIndex {
   readonly #tree = new (IntervalTree as new () => RangeTree)()
   #bytes = 0
 
-  /** @param bytesMax bounds the memory. A run whose reads do not fit counts as a reader of all keys. */
+  /**
+   * Creates an empty index.
+   * @param bytesMax the memory limit. A run whose reads do not fit counts as a reader of all keys.
+   */
   constructor(bytesMax: number) {
     this.#bytesMax = bytesMax
   }
@@ -76,10 +82,10 @@ export class ReadIndex {
     }
   }
 
-  /** Returns the ids of the runs that have read this key, or a range around it. An id can occur twice. */
+  /** Returns the ids of the runs that have read this key, or a range that contains it. An id can occur twice. */
   findReaders(key: ByteKey): number[] {
     const found = [...(this.#byKey.get(key) ?? [])]
-    // The tree has only closed intervals.
+    // Check the range again, because the tree treats both bounds as inclusive.
     for (const { range, ids } of this.#tree.search([key, key])) if (isInRange(range, key)) found.push(...ids)
     return found
   }

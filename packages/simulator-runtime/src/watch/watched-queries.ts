@@ -1,5 +1,5 @@
-// The host's half of a subscription. The gateway numbers each run of a watched query. The host remembers what that run has read, and reports
-// its number once, when a stored write makes the result stale. The gateway decides whether and when the query runs again.
+// The host's part of subscriptions. The gateway gives each run of a watched query an id. The host records what that run has read, and
+// reports the id once when a stored write makes the result stale. The gateway decides whether and when the query runs again.
 
 import { CallError } from '@instar/core'
 import { target } from '../call/dispatch.js'
@@ -16,7 +16,7 @@ import { ReadSet, type QueryInput } from '../state/read-set.js'
 export interface WatchedRun {
   /** The query's encoded result. */
   readonly bytes: Uint8Array
-  /** Changes when the state goes back. */
+  /** A random id that changes when the state is rolled back or restored. Subscribers then get a reset. */
   readonly history: string
   /** The names of the headers that the query has read, sorted. */
   readonly headers: readonly string[]
@@ -28,14 +28,17 @@ interface WatchedQueriesInit extends Pick<Serving, 'store' | 'simulations'> {
   readonly onStale: ((ids: readonly number[]) => void) | undefined
 }
 
-/** What has changed since a running query has taken its snapshot. */
+/** The keys that were written since a running query took its snapshot. */
 interface Missed {
   readonly keys: Set<ByteKey>
   isEverything: boolean
 }
 
 const missedKeysMax = 1024
-/** Stands for the list of members in the index. It lies among the states, so a reader of all keys reads it too. */
+/**
+ * A pseudo key that represents the list of members in the index. It lies in the key range of the states, so a run that counts as reading
+ * all keys also depends on the members.
+ */
 const membersKey = allStates.lower
 
 /** Runs watched queries, and finds those that a write makes stale. */
@@ -68,7 +71,8 @@ export class WatchedQueries {
     const missed: Missed = { keys: new Set(), isEverything: false }
     this.#running.add(missed)
     try {
-      // Refuse afterwards. An error inside the query could be caught, or would count against an interceptor.
+      // Check for calls to other peers only after the query has ended. An error thrown inside the query could be caught by the author's
+      // code, or would count as a failure of an interceptor.
       const bytes = await call({ ...request, reads }).finally(() => assertLocal(name, reads))
       const { keys, ranges, headers, inputs } = reads
       if (inputs.has('members')) keys.add(membersKey)
@@ -81,12 +85,12 @@ export class WatchedQueries {
     }
   }
 
-  /** Stops reporting on these runs. */
+  /** Stops tracking these runs, so that they are no longer reported as stale. */
   forget(ids: readonly number[]): void {
     for (const id of ids) this.#index.delete(id)
   }
 
-  /** Call it when queries can see a batch. */
+  /** Reports the runs that have read a key of this batch as stale. Call it once the batch is visible to queries. */
   invalidateWritten({ entries }: Layer): void {
     if (this.#index.isEmpty && this.#running.size === 0) return
     this.#invalidate([...entries.keys()].filter(key => isInRange(allStates, key)))
@@ -96,7 +100,7 @@ export class WatchedQueries {
     this.#invalidate([membersKey])
   }
 
-  /** Call it when other code serves a version. */
+  /** Reports all runs as stale. Call it when the code that serves a version changes. */
   invalidateAll(): void {
     for (const missed of this.#running) missed.isEverything = true
     const ids = [...this.#index.ids()]

@@ -1,5 +1,5 @@
-// A page and a host each compute the fingerprint of their copy of a contract. They can have different releases of Instar, so the
-// fingerprint of a contract must never change.
+// A web page and a host each compute the fingerprint of their own copy of a contract. They can run different releases of Instar, so a new
+// release must never change how fingerprints are computed.
 
 import type { Contract } from '../contract/contract.js'
 import { inspectContract } from '../definition/derive/shapes/inspect.js'
@@ -17,8 +17,8 @@ const hashDigits = 16
 const fingerprints = new WeakMap<Contract, string>()
 
 /**
- * Returns two hashes of a contract's methods and types, as 32 hexadecimal digits. Only the second includes rules in code, such as `refine`,
- * which a patch may add. The order of methods, fields and options does not matter.
+ * Returns a fingerprint of a contract's methods and types: two hashes, together 32 hexadecimal digits. Only the second hash covers custom
+ * validation code such as `refine`, which a patch may add. The order of methods, fields and options does not matter.
  */
 export function fingerprintContract(contract: Contract): string {
   const fingerprint =
@@ -27,13 +27,13 @@ export function fingerprintContract(contract: Contract): string {
   return fingerprint
 }
 
-/** Returns the candidates with this fingerprint. If there are none, returns those that differ only by rules in code. */
+/** Returns the candidates with this fingerprint. If there are none, returns those that differ only in custom validation code, such as `refine`. */
 export function matchFingerprint<T extends { readonly fingerprint?: string }>(all: readonly T[], wanted: string): T[] {
   const exact = all.filter(each => each.fingerprint === wanted)
   return exact.length > 0 ? exact : all.filter(each => each.fingerprint?.startsWith(wanted.slice(0, hashDigits)))
 }
 
-/** Finds a method with a validator whose changes no fingerprint would show. */
+/** Finds a method whose validator Instar cannot inspect. A change to such a validator would not change the contract's fingerprint. */
 export function findOpaqueMethod(contract: Contract): { readonly name: string; readonly reason: string } | undefined {
   for (const [name, { input, output }] of Object.entries(inspectContract(contract)))
     for (const shape of listShapes(input, output)) if (shape.kind === 'opaque') return { name, reason: shape.reason }
@@ -71,7 +71,10 @@ function describeParts(shape: Shape, hash: (nested: Shape | undefined) => string
   return [hashSet(fields), hash(shape.keys), hash(shape.rest)]
 }
 
-/** FNV-1a with 64 bits is enough, because a caller can choose any version anyway. A page without TLS has no `crypto.subtle`. */
+/**
+ * Hashes a set of values with 64-bit FNV-1a. A cryptographic hash is not needed, because a caller can choose any version anyway. Also,
+ * `crypto.subtle` is not available on pages without TLS.
+ */
 function hashSet(values: readonly unknown[]): string {
   const text = [...new Set(values.map(each => JSON.stringify(each)))].sort().join()
   let hash = 0xcbf29ce484222325n

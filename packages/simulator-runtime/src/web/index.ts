@@ -1,4 +1,4 @@
-// The code that the client over fetch shares with the peer. It must be small, and must run in a browser.
+// The code that the fetch-based client shares with the peer. It must be small, and must run in a browser.
 export { toHttpRequest } from '../contract/route-url.js'
 export { findOpaqueMethod, fingerprintContract, matchFingerprint } from './fingerprint.js'
 export { parseTaggedJson, toTaggedJson } from './tagged-json.js'

@@ -1,9 +1,12 @@
-// Tagged JSON carries all values of a call. A value that JSON lacks becomes a string such as `$date:0`.
+// Tagged JSON can encode every value that a call may carry. A value that plain JSON cannot represent becomes a tagged string, such as `$date:0`.
 
-/** Encodes a value, including its bytes, dates, bigints and `undefined`. @throws TypeError if no call can carry the value */
+/**
+ * Encodes a value as JSON, with tags for byte arrays, dates, bigints and `undefined`.
+ * @throws TypeError if the value has a type that calls do not support
+ */
 export function toTaggedJson(value: unknown): string {
   return JSON.stringify(value, function (this: Record<string, unknown>, key) {
-    // The replacer's second argument has already passed through `toJSON`.
+    // Read the original value from `this`, because the replacer's second argument has already passed through `toJSON`.
     return toTagged(this[key])
   })
 }
@@ -38,14 +41,14 @@ function fromTagged(tagged: string): unknown {
   if (tag === '$string:') return text
   if (tag === '$number:') return Number(text)
   if (tag === '$undefined:') return undefined
-  // Parsing a million digits would block the peer.
+  // Limit the length, because parsing a bigint with a million digits would block the peer.
   if (tag === '$bigint:' && text.length <= 20) return BigInt(text)
   if (tag === '$date:') return new Date(Number(text))
   if (tag === '$bytes:' && text.length % 4 === 0 && /^[A-Za-z\d+/]*={0,2}$/.test(text)) return fromBase64(text)
   throw new SyntaxError(`${tagged.slice(0, 40)} is not a tagged value`)
 }
 
-/** A function takes only a limited number of arguments. */
+/** Bytes are converted in slices of this size, because `String.fromCharCode` accepts only a limited number of arguments. */
 const sliceBytes = 8192
 
 function toBase64(bytes: Uint8Array): string {

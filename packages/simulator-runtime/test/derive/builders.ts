@@ -16,7 +16,7 @@ export function derive(old: Contract, next: Contract, options: Partial<DeriveOpt
   return deriveUpgrade({ old, new: next }, { changes: [], stored: {}, ...options })
 }
 
-/** Returns the converters between two results. */
+/** Derives an upgrade between two result types, and returns the converters that it generates for the result. */
 export function convertersBetween(old: StandardSchemaV1, next: StandardSchemaV1, ...changes: Change[]) {
   const [method] = derive(returning(old), returning(next), { changes }).derivation.methods
   if (method === undefined) throw new Error('the methods are not paired')

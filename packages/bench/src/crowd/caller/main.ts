@@ -1,4 +1,4 @@
-// Calls the real peer at a fixed rate. It has its own process, so that the work of the crowd does not count as latency.
+// Calls the real peer at a fixed rate. This caller has its own process, so that the work of emulating members does not add to the measured latency.
 
 import { answerParent } from '../../processes/answer-parent.js'
 import { tryCall } from '../real-peer.js'

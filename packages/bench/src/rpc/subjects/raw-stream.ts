@@ -66,7 +66,7 @@ function createSender(stream: Stream): (id: number, bytes: Uint8Array, more: boo
 }
 
 function readFrames(stream: Stream, onFrame: (id: number, payload: Uint8Array) => void): void {
-  /** The received pieces of an incomplete frame. They are joined only when the frame is complete. */
+  /** The received chunks of an incomplete frame. They are joined only when the frame is complete. */
   let pieces: Uint8Array[] = []
   let held = 0
   let needed = headBytes

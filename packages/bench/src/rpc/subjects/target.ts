@@ -1,4 +1,4 @@
-/** What a client process connects to, and which method it calls. This is plain data, because one process sends it to another. */
+/** The server to which a client process connects, and the method that it calls. This is plain data, because one process sends it to another. */
 export type Target =
   | { readonly kind: 'raw' | 'channel' | 'bare'; readonly address: string }
   | { readonly kind: 'grpc' | 'http2'; readonly address: string; readonly certificate: string }

@@ -1,4 +1,4 @@
-// Each request changes the first file of a folder, or one row of the database if there is one.
+// A test program that writes data. Each request changes the first file of a folder, or one row of the database if there is one.
 
 import { randomBytes, randomInt } from 'node:crypto'
 import { existsSync, readdirSync, statSync, writeFileSync } from 'node:fs'

@@ -1,4 +1,4 @@
-// A program without local data that needs three seconds to start. It answers with its release.
+// A program without local data that needs three seconds to start. It responds with its release number.
 
 import { createServer } from 'node:http'
 

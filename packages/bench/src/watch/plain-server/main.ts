@@ -6,7 +6,7 @@ import type { AddressInfo } from 'node:net'
 import { json } from 'node:stream/consumers'
 import { answerParent } from '../../processes/answer-parent.js'
 
-/** Has the length of a peer's event ids. */
+/** A dummy event id, as long as the event ids of a real peer. */
 const id = 'x'.repeat(20)
 const streams = new Set<ServerResponse>()
 let event = toEvent('')

@@ -14,7 +14,8 @@ import * as z from 'zod'
 import type { Checked } from '../mistake.js'
 import { entriesView, mapValues } from './entries-view.js'
 
-// Accounts with their bookings, with a twin upgrade. Version 2 stores the day and the time of day in UTC instead of milliseconds.
+// A test upgrade: a twin upgrade of accounts with bookings. Version 1 stores a booking's time in milliseconds, and version 2 as a UTC day
+// and time of day.
 
 export const centsMax = 5_000_000_000
 const account = z.string().max(40)
@@ -77,7 +78,10 @@ export class PastAccounts extends Accounts {
 }
 
 interface Parts {
-  /** The mapping's three hooks convert an account's key, a single booking, and the final list of bookings. */
+  /**
+   * Three hooks with which a test plants a mistake in the twin's mapping. They convert an account's key, a single booking, and the final
+   * list of bookings.
+   */
   readonly mapKey: (account: string) => string
   readonly mapBooking: (booking: Booking) => Line
   readonly mapLines: (lines: Line[]) => Line[]

@@ -15,8 +15,8 @@ import * as z from 'zod'
 import type { Checked } from '../mistake.js'
 import { entriesView, mapValues } from './entries-view.js'
 
-// Chat rooms, with a twin upgrade. Version 2 has threads with ids such as "a general" and "a #1". Version 1 shows the messages of all
-// threads.
+// A test upgrade: a twin upgrade of chat rooms. Version 2 adds threads, with ids such as "a general" and "a #1" in the room "a". Version 1
+// shows the messages of all threads of a room.
 
 const room = z.string().regex(/^\w+$/)
 const text = z.string()

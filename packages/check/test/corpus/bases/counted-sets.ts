@@ -115,7 +115,7 @@ export class PastColorSet implements ObjectOf<typeof colorSet> {
   }
 
   async $replace({ args: [x, y], after }: Shadowed<typeof countedSet, 'replace'>) {
-    // The second call must not depend on the first, because version 1's shadow methods see the same `before` and `after` states for both.
+    // The second returned call must not depend on the first. Version 1's shadow methods see the same `before` and `after` states for both calls.
     return x === y ? [] : [v2.delete(x), v2.insertColor(y, await after.getColor(y))]
   }
 }

@@ -9,7 +9,7 @@ import {
 import * as z from 'zod'
 import type { Checked } from '../mistake.js'
 
-// A diary of meter readings, with a patch. The cursor of its pages is a time in microseconds.
+// A test upgrade: a patch of a diary of meter readings. The pagination cursor is a time in microseconds.
 
 const reading = z.object({ meter: z.string(), value: z.int(), atMicros: z.int() })
 type Reading = z.infer<typeof reading>

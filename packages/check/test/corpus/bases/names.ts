@@ -79,7 +79,7 @@ class FoldedNames implements ObjectOf<typeof foldedNames> {
   }
 }
 
-/** Serves version 2 before the upgrade. It needs no state, because it derives every answer from version 1's names. */
+/** Serves version 2 before the upgrade. It needs no state, because it derives every result from version 1's names. */
 export class FutureFoldedNames implements ObjectOf<typeof foldedNames> {
   constructor(protected readonly ctx: SimulationContext<typeof spelledNames>) {}
 
@@ -159,7 +159,7 @@ const stored: Lens<readonly string[]> = {
 
 const unique = (names: readonly string[]): readonly string[] => [...new Set(names)].sort()
 
-/** The upgrade and its specification: every name in version 1 appears in lower case in version 2. */
+/** Creates the upgrade and its specification, which requires that every name of version 1 appears in lower case in version 2. */
 export function names({ future = FutureFoldedNames, past = PastNames }: Partial<Parts> = {}): Checked {
   const upgrade = defineUpgrade({
     from: spelledNames,

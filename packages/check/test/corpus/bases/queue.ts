@@ -15,7 +15,7 @@ import { defineSpecification, type Lens, type SpecificationInit } from '@instar/
 import * as z from 'zod'
 import type { Checked } from '../mistake.js'
 
-// A queue. Version 2 has urgent entries, which come first. The simulation objects refuse calls that they cannot answer correctly.
+// A test upgrade of a queue. Version 2 adds urgent entries, which come first. The simulation objects refuse calls that they cannot serve correctly.
 
 const item = z.string().max(20)
 
@@ -147,7 +147,7 @@ const waiting: Lens<Waiting> = {
   write: (next, state) => state.put('waiting', next)
 }
 
-/** Both versions must have the same entries in the same order. */
+/** The specification of the upgrade: both versions must have the same entries in the same order. */
 export const queueInit: SpecificationInit<typeof queue, typeof urgentQueue, readonly string[], Waiting> = {
   views: { old: entries, new: waiting },
   invariant: (old, { urgent, others }) => old.join() === [...urgent, ...others].join() || 'the queues differ',

@@ -18,7 +18,7 @@ import { defineSpecification, type Lens, type SpecificationInit } from '@instar/
 import * as z from 'zod'
 import type { Checked } from '../mistake.js'
 
-// Reference example A: a set of numbers becomes a set of coloured numbers.
+// A test upgrade from a set of numbers to a set of coloured numbers. It is example A of docs/internals/rules.md.
 
 const colour = z.enum(['blue', 'red', 'green'])
 export type Colour = z.infer<typeof colour>
@@ -205,7 +205,7 @@ export const colours: Lens<Colours> = {
   }
 }
 
-/** Both versions must contain the same numbers. When a peer starts to serve version 2, all numbers become blue. */
+/** The specification of the upgrade: both versions must contain the same numbers. When a peer starts to serve version 2, all numbers become blue. */
 export const coloursInit: SpecificationInit<typeof intSet, typeof colorSet, readonly string[], Colours> = {
   views: { old: numbers, new: colours },
   invariant: (old, next) => old.join() === Object.keys(next).sort().join() || 'the sets differ',

@@ -1,7 +1,7 @@
 import { queues, rightQueues, UrgentQueue } from '../bases/queue.js'
 import type { Mistake } from '../mistake.js'
 
-/** The entry that is being removed. The author keeps it in this variable, so that queries still return it. */
+/** The entry that `take` is removing. The mistake: the author keeps it in this module variable, so that concurrent queries still return it. */
 let inHand: readonly string[] = []
 
 class ShowsWhatIsInHand extends UrgentQueue {

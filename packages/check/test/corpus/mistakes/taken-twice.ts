@@ -4,7 +4,7 @@ import type { Mistake } from '../mistake.js'
 class TriesAgain extends FutureQueue {
   override async take(): Promise<string | null> {
     const taken = await this.ctx.delegate.take()
-    // The mistake: an empty text is an entry too, but `||` treats it as a missing one.
+    // The mistake: the empty string is a valid entry, but `||` treats it as a missing one.
     return taken || this.ctx.delegate.take()
   }
 }

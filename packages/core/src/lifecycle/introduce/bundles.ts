@@ -38,7 +38,10 @@ export function ensureFunctions(turn: Turn, { strategy }: Schedule): readonly Bu
   return functionsOf(strategy).map(({ bundle }) => ensureBundle(turn, bundle))
 }
 
-/** At an archive or a member without a service, fetches the code for all platforms, so that it outlives the author's peer. */
+/**
+ * Fetches the code for all platforms, if this peer is an archive or a member without a service. The code then stays available after the
+ * author's peer has left.
+ */
 export function fillArchive(turn: Turn): void {
   if (!turn.state.config.archive && !turn.state.isWithoutService) return
   for (const bundle of neededReleases(turn.state)) ensureBundle(turn, bundle)
@@ -52,7 +55,7 @@ export function fillArchive(turn: Turn): void {
     for (const bundle of upgradesOfMembers(turn.state).flatMap(bundlesOfUpgrade)) ensureBundle(turn, bundle)
 }
 
-/** Returns the code of all classes that a member runs or has yet to install. Older code may be gone from all peers. */
+/** Returns the class upgrades that any member runs or has yet to install. Older ones are omitted, because no peer may have their code any more. */
 function upgradesOfMembers(state: PeerState): readonly ClassUpgrade[] {
   const { log } = state
   const lowest = Math.min(memberFurthestBehind(state)?.announcement.floor ?? Infinity, log.length)
@@ -73,7 +76,7 @@ export function fetched(turn: Turn, bundle: BundleState, outcome: LoadOutcome): 
   bundle.status = 'wanted'
   bundle.cause = outcome.cause
   bundle.attempt++
-  // A stalled fetch has already waited, and must notice soon when the bundle appears.
+  // A stalled fetch is retried without a delay. It has already waited, and should get the bundle soon after it becomes available.
   const pauseMs = outcome.isStalled === true ? 0 : backoffMs(turn.state.config.timing, bundle.attempt)
   bundle.retryMonoMs = turn.now.monoMs + pauseMs
 }

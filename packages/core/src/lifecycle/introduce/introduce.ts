@@ -58,8 +58,8 @@ export function introduceVersions(turn: Turn): void {
 }
 
 /**
- * Starts an introduction over if the code has missed its probation, and can now be loaded. Otherwise unwatched code would get into the
- * host, and other peers would follow a probation that did not happen.
+ * Restarts the introduction of a version that has missed its probation, once its code can be loaded. Otherwise unmonitored code would enter
+ * the host, and other peers would rely on a probation that never happened.
  */
 function repeatMissedProbations(turn: Turn): void {
   for (const { version, phase, missedProbation } of turn.state.versions.values())
@@ -83,7 +83,7 @@ function prefetchFrom(turn: Turn, version: number): void {
   const { state } = turn
   for (let above = version; above <= state.log.length; above++) {
     const upgrade = state.lineage === undefined ? undefined : upgradeAt(state.log, state.lineage, above)
-    // The author's peer may be gone when the operator answers. Halted, forked and superseded versions are skipped.
+    // Fetch before the approval, because the author's peer may have left by then. Halted, forked and superseded versions are skipped.
     const { phase, reason } = state.versions.get(above) ?? {}
     const isWanted = phase === 'halted' ? reasonCodeOf(reason) === 'approval' : phase === 'known' && above > version
     if (upgrade === undefined || !isWanted) continue
@@ -219,7 +219,7 @@ function rehearse(turn: Turn, progress: VersionProgress): void {
     // These plans run in order on one state, which is initially empty. The first plan runs the old version and also serves the new version.
     // The second plan upgrades. A third plan tests the rollback, if the upgrade has a reverse transform.
     plans: [
-      // The code that a patch repairs must not fail the patch's rehearsal.
+      // Omit the old version if the patch repairs it. Otherwise the bad old code could fail the patch's rehearsal.
       ...(isPatchOfBadCode(state, version) ? [] : [old]),
       planOf(state, { object: version, high: version, low: before, rollBack: false }, 0),
       ...reversed(state, version, before, old)
@@ -263,11 +263,11 @@ function watch(turn: Turn, progress: VersionProgress, probationMs: number): void
   if (isUnloaded(turn, progress.version)) progress.missedProbation = true
   progress.reason = `watching the new code for crashes for ${durationWords(probationMs)}`
   const { probes, missedBefore } = progress.probation
-  // After a missed probe, the next probes decide.
+  // After a missed probe, the probation does not end until further probes succeed or fail the version.
   if (probes.missed > 0 && !missedBefore && !progress.missedProbation) return
   if (turn.now.monoMs < endsAt) wakeAtMono(turn, endsAt)
   else if (turn.state.host.status === 'up') {
-    // Discard any unanswered probe. From now on, the probe calls the running version, to get a baseline for judging the new version.
+    // Discard any pending probe. From now on, the probe calls the running version, to get a baseline for evaluating the new version.
     progress.probe = { effect: undefined, nextMonoMs: 0, before: undefined }
     setPhase(turn, progress.version, 'introduced')
   }
@@ -283,7 +283,7 @@ export function isBeingBuilt({ host, log, lineage }: PeerState, version: number)
   return [...host.building].some(each => each <= revision)
 }
 
-/** The slowest build that other peers wait for: 100 kB/s. A host without idle time builds at least ten times as fast. */
+/** The slowest build of a twin's state that other peers wait for: 100 kB/s. Even a fully loaded host builds at least ten times as fast. */
 const builtBytesPerMsMin = 100
 
 /** Marks a twin's build as slow if it takes too long, so that other peers stop waiting for this peer (§1). The build itself continues. */
@@ -357,20 +357,21 @@ function decide(
     // A schedule without waves does not pause. The next peer takes the place of a failed one, until the health gate closes.
     if (isFailurePhase(phase)) return !pauses ? 'gone' : isBlocked ? 'unfit' : 'failed'
     if (isStopped(phase) || phase === 'diverged') return 'gone'
-    // A peer that has skipped its probation does not serve the version, and proves nothing.
+    // A peer that has skipped its probation does not serve the version, so it does not count as passed.
     if (phase === 'committed' || (comparePhases(phase, 'introduced') >= 0 && !unproven.has(peer))) return 'passed'
     const hasCode = comparePhases(phase, 'rehearsing') >= 0
     const allowedMs = hasCode ? state.config.timing.introduceGraceMs + probationMs : patienceOf(turn)
     if (isBlocked || waitedMs(waited, peer, now.monoMs) > allowedMs) return 'gone'
-    // A peer that goes silent during its probation keeps its place, because the version may be the cause (R18).
+    // A peer that goes silent during its probation keeps its position in the wave, because the version may be the cause (R18).
     if (phase === 'introducing' || phase === 'probation') return 'trying'
-    // A probation is announced late (§13), so the version may also have killed a peer that still seems to rehearse.
+    // The start of a probation is announced with a delay (§13). So the version may also have killed a silent peer whose last announced
+    // phase is `rehearsing`.
     const entry = phase === 'rehearsing' ? state.roster.get(peer) : undefined
     const mayHaveBegun = entry !== undefined && isReachable(entry, now.monoMs, state.config.timing.introduceGraceMs)
     return reachable || mayHaveBegun ? 'waiting' : 'gone'
   }
 
-  // A canary that never returns delays the others only until the deadline.
+  // After the deadline, use the default waves, so that a canary that stays offline cannot delay the others forever.
   const isOverdue = now.wallMs >= overdueFromMs(state, schedule, version)
   const order = isOverdue ? defaultOrder : introductionOrderOf(schedule.strategy)
   return waitForWave(

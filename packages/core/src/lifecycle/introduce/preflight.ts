@@ -38,7 +38,7 @@ export function preflight(turn: Turn, progress: VersionProgress, step: Preflight
   return answer
 }
 
-/** Keeps a recorded shortage up to date while the version waits for something else. */
+/** Keeps a recorded resource shortage up to date while the version waits for another reason. */
 export function recheckLack(turn: Turn, progress: VersionProgress, step: PreflightStep): void {
   if (progress.lack?.step === step) preflight(turn, progress, step)
 }
@@ -46,8 +46,8 @@ export function recheckLack(turn: Turn, progress: VersionProgress, step: Preflig
 function judge(turn: Turn, progress: VersionProgress, step: PreflightStep): Preflight {
   const { state, now } = turn
   const { version } = progress
-  // If the installed Instar release is too old, skip the resource check. The operator must update Instar and restart the peer (§16).
-  // A release on trial does not count, because the peer may return from it.
+  // If the installed Instar release is too old, skip the resource check. The operator must update Instar and restart the peer (§16). A
+  // release on trial does not count, because the peer may roll it back.
   const [entry, release] = [entryOf(state.log, version), committedRelease(state)]
   if (needsNewerInstar(entry, release))
     return { lacks: `it needs Instar ${entry.descriptor.runtime}, and this peer runs ${release}: update Instar here` }
@@ -143,7 +143,7 @@ function diskNeed(
   progress: VersionProgress
 ): number {
   if (!buildsState(upgrade, step)) return spareDiskBytes
-  // A snapshot shares files with earlier ones, and checks its own room.
+  // A snapshot shares files with earlier snapshots, and checks the free disk space itself.
   const reckoned = traitsOf(upgrade).takesSnapshot
     ? 0
     : Math.ceil((facts.stateBytes ?? 0) / statesKept(state.host.plan))

@@ -38,15 +38,17 @@ import { isReady } from '../../problems/problems.js'
 //
 // - If the rehearsal succeeds, the peer announces how long the upgrade will pause calls.
 // - If the transform fails, the new version is `failed` until it is resumed (§4). The running version keeps serving (P2).
-// - If a program does not come up, but may be sound, the rehearsal is inconclusive. The peer asks its operator, and retries later.
-// - If the replay or the count catches the release, the version counts as an inconclusive trial. The peer waits for a person.
+// - If a program does not become ready, but may still be correct, the rehearsal is inconclusive. The peer asks its operator, and retries
+//   later.
+// - If the replay finds worse responses, or the count finds data loss, the version counts as an inconclusive trial. The peer waits for a
+//   person.
 // - If the rehearsal could not run, for example because the disk was full, the peer reports the reason and retries later.
 //
-// A class without a transform has nothing to measure. The peer only replays sampled entries and queries, which can catch it.
+// A class without a transform has nothing to measure. The peer only replays sampled entries and queries, which can still block the release.
 //
 // Stopping a version also cancels its rehearsal (P1).
 
-/** The pauses between inconclusive rehearsals. They are long, because each rehearsal copies the data and suspends the program. */
+/** The backoff between inconclusive rehearsals. It is long, because each rehearsal copies the data and suspends the program. */
 const inconclusiveRetries = { retryMinMs: 60_000, retryMaxMs: 3_600_000 }
 
 /** After this many failed attempts to replay a sample, the peer upgrades without one. The upgrade may repair the cause of the failures. */
@@ -60,7 +62,7 @@ export function rehearseBeforeUpgrade(turn: Turn, progress: VersionProgress): Wo
   const reason = maybeRehearse(turn, progress)
   const doubt = inconclusiveWords(turn.state, progress)
   if (doubt === undefined) return reason
-  // No answer of the operator would let a stopped version go on.
+  // If the version is stopped, report that instead. An approval by the operator would not let it continue.
   return stopOf(turn.state, progress.version)?.reason ?? inSentence(doubt, clause => `it is ${clause}`)
 }
 
@@ -87,7 +89,7 @@ function maybeRehearse(turn: Turn, progress: VersionProgress): Words | undefined
   // Do not rehearse while one of these gates is closed. The caller reports the closed gate.
   if (!trustGate(state, version, now).open || !healthGate(state, version, now).open) return tried
   if (!settledGate(state, progress, now).open) return undefined
-  // After a halt, a step can come from another release than at the time of the download.
+  // Fetch again if necessary. After a halt, a migration step can come from a different release than at the first download.
   if (upgrade !== undefined) ensureClass(turn, upgrade)
   const plan = rehearsalPlan(state, version, now)
   if ('refused' in plan) return tried ?? `${subject} has yet to be tried ${onCopy}: ${plan.refused}`
@@ -105,7 +107,7 @@ function needsRehearsal({ log, lineage }: Readonly<PeerState>, version: number):
   return upgrade?.transform === 'whole' || upgrade?.transform === 'entries' || upgrade?.back === 'transform'
 }
 
-/** Returns the order for a replay of samples, if that is the only test on the real state. */
+/** Returns the request to replay sampled entries and queries, if the upgrade needs no full rehearsal on the real state. */
 function findSampleOrder(
   state: Readonly<PeerState>,
   { version, hasReadEntry }: VersionProgress
@@ -140,7 +142,7 @@ export interface RehearsedPlans {
   readonly counts?: CountOrder
   /** Set if the rehearsal only replays samples: of the entries, and of recent queries. */
   readonly isSample?: true
-  /** Set if such a rehearsal has no entries to replay. */
+  /** Set if a rehearsal with `isSample` replays no stored entries. */
   readonly skipsEntries?: true
   readonly stateVersion: number
 }
@@ -222,7 +224,8 @@ export function stateRehearsed(turn: Turn, progress: VersionProgress, outcome: R
       count: reconcileCount(count, before?.count, countOrderFor(state, version))
     })
     const { routes = [], ...kept } = replay ?? { reads: 0, differences: [] }
-    // Only a replay of the same routes can clear a release that was caught. The operator's rehearsal reads all entries of a class.
+    // If an earlier replay has blocked the release, only a replay of the same routes can clear it. The exception is a replay of entries,
+    // because the operator's rehearsal reads all entries of a class.
     const missesRoute = last?.differences.some(each => each.isCaught && !routes.includes(each.route)) === true
     if (before !== undefined && isCaught(progress) && (skipped !== undefined || (missesRoute && !last.isOfEntries)))
       return keepRehearsed(turn, progress, { ...before, ...counted })
@@ -266,14 +269,18 @@ function maybeSkipSample(turn: Turn, progress: VersionProgress, cause: Words): v
 
 const stagesWithNewProgram = new Set<SwitchStage | undefined>(['opened', 'transforming', 'transformed'])
 
-/** Learns from an upgrade whether only the isolation had kept the program from starting. If so, the peer does not ask about that again. */
+/**
+ * After an inconclusive rehearsal, uses the real switch to find out whether only the rehearsal's isolation kept the program from starting.
+ * If so, the peer does not ask its operator about that cause again.
+ */
 export function compareWithRealStart(turn: Turn, { rehearsal }: VersionProgress, outcome: SwitchOutcome): void {
   const doubt = rehearsal.passed?.doubt
   if (doubt === undefined) return
   if (outcome.ok) setIsolationCauses(turn, doubt)
-  // The old release is down too, so the cause was real. A start after its removal says nothing about this rehearsal.
+  // The old release did not restart either, so the problem was real. Discard the rehearsal, or a start after the problem is fixed would
+  // blame the isolation.
   else if (!outcome.restored) rehearsal.passed = undefined
-  // The old release was stopped for the new one, and has started again.
+  // The old release was stopped for the switch, and has started again. So only the isolation made it fail in the rehearsal.
   else if (doubt === 'bothFail' && outcome.transient !== true && stagesWithNewProgram.has(outcome.stage))
     setIsolationCauses(turn, doubt)
 }

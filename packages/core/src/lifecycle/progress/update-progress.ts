@@ -52,13 +52,13 @@ export function resumeUpdate(turn: Turn, version: number): void {
   else turn.entries.push(toUpdateEntry(turn.state, progress))
 }
 
-/** Whether this peer waits with an update for a reason of its own, so that other peers should pass it over. */
+/** Whether a local cause delays an update of Instar at this peer, so that other peers should not wait for it. */
 export function isUpdateBlocked(state: PeerState, progress: VersionProgress, now: Now): boolean {
   if (progress.phase !== 'waiting') return false
   return now.monoMs < progress.retryMonoMs || isChangingVersion(state) || cannotTakeTurn(state, progress, now)
 }
 
-/** Returns the journal entry with all that a restart needs of an update. */
+/** Returns the journal entry from which a restart can restore the progress of an update of Instar. */
 export function toUpdateEntry(state: Readonly<PeerState>, progress: UpdateProgress): JournalEntry {
   const { version, chainId, phase, approval } = progress
   const held = isHeld(state, version)
@@ -80,7 +80,10 @@ export function toUpdateEntry(state: Readonly<PeerState>, progress: UpdateProgre
   return { type: 'update', version, chainId, phase, held, ...flags, ...optional }
 }
 
-/** Replays the journal, and compares it with what the launcher has done. An interrupted update starts over, and is no failure. */
+/**
+ * Restores the progress of updates from the journal, and reconciles it with what the launcher has done. An interrupted update starts again,
+ * and does not count as a failure.
+ */
 export function restoreUpdates(turn: Turn, entries: readonly JournalEntry[], launch: Launch = { bundles: [] }): void {
   const { update, log } = turn.state
   update.launch = launch
@@ -113,7 +116,7 @@ export function restoreUpdates(turn: Turn, entries: readonly JournalEntry[], lau
   }
 }
 
-/** Starts a task, unless another one runs, or the last one has just failed. */
+/** Starts a task for an update of Instar, unless another task is running or the retry delay has not passed. */
 export function maybeStartTask(turn: Turn, progress: UpdateProgress, task: UpdateTask): void {
   const { update } = turn.state
   if (update.work !== undefined) return
@@ -122,7 +125,7 @@ export function maybeStartTask(turn: Turn, progress: UpdateProgress, task: Updat
   turn.effects.push({ effect: 'updateInstar', ...update.work })
 }
 
-/** Returns the part of this peer's announcement on updates. Undefined if the peer has not opted in. */
+/** Returns the `updates` field of this peer's announcement. Undefined if the peer has not opted in to updates of Instar. */
 export function announcedUpdates(state: PeerState, now: Now, show: ShowWords): AnnouncementContent['updates'] {
   if (state.config.updates === undefined) return undefined
   const versions = [...state.update.versions.values()]

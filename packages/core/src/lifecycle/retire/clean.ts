@@ -42,7 +42,7 @@ export function previewCleanUp(state: Readonly<PeerState>, now: Now): Staying {
   return { bundles: neededBundles(state, now), states }
 }
 
-/** Returns in words why no clean-up is possible now, or undefined if it is possible. */
+/** Returns why a clean-up is not possible now, or undefined if it is possible. */
 export function whyNotCleaned(state: Readonly<PeerState>): string | undefined {
   if (!hasJoined(state)) return 'this peer has not joined its network yet'
   // Do not clean up during a host switch. The switch builds a new state that is not recorded yet, so the clean-up would delete it.
@@ -60,7 +60,7 @@ export function cleanUp(turn: Turn): void {
   const { bundles } = stays.bundles
   clean.effect = nextEffectId(turn)
   clean.isAsked = false
-  // Forget the removed bundles. If a later step needs such a bundle, the peer checks the disk and fetches the bundle if necessary.
+  // Mark the removed bundles as absent. If a later step needs such a bundle, the peer checks the disk and fetches the bundle if necessary.
   if (bundles !== 'all')
     for (const [bundle, { status }] of state.bundles)
       if (status === 'ready' && !bundles.has(bundle)) state.bundles.delete(bundle)
@@ -131,8 +131,8 @@ function listExtendedBundles(log: VersionLog, lowest: number, kept: ReadonlySet<
 }
 
 /**
- * Returns the code that channels need: the newest of each channel, the upgrade paths of their members, and the releases with the migrations that a
- * member lacks. So an old line does not keep all releases of the others.
+ * Returns the class upgrades that the channels need: the newest of each channel, the upgrade paths of their members, and the releases with
+ * migrations that a member lacks. So a channel that stays on an old version does not keep all releases of the other channels.
  */
 function neededByChannels(state: Readonly<PeerState>): ClassUpgrade[] {
   const { log, roster } = state
@@ -169,7 +169,10 @@ function neededByChannels(state: Readonly<PeerState>): ClassUpgrade[] {
   ]
 }
 
-/** Returns the releases from which data of version `floor` gets the steps whose files `version` no longer has. */
+/**
+ * Returns the earlier releases that contain the migration steps which data of version `floor` still needs, but whose files `version` no
+ * longer has.
+ */
 function releasesWithGoneSteps(
   { log, halted }: Readonly<PeerState>,
   lineage: Lineage,
@@ -177,13 +180,13 @@ function releasesWithGoneSteps(
   version: number
 ): number[] {
   const gone = missingSteps({ ...stepsAt(log, lineage, version), files: {} }, leastRecord(stepsAt(log, lineage, floor)))
-  // A resume makes a halted release the source again.
+  // Also keep a halted release, because after a resume it supplies the step again.
   return gone.flatMap(name =>
     [halted, new Set()].flatMap(stopped => lastReleaseWith(log, lineage, name, version, stopped) || [])
   )
 }
 
-/** Says for which member this peer keeps older code than it needs itself. Undefined if there is no such member. */
+/** Describes the old code that this peer keeps only for another member, and names that member. Undefined if there is no such member. */
 export function keptForMember(state: Readonly<PeerState>): string | undefined {
   const [lowest] = memberFloors(state)
   if (lowest === undefined || lowest.version >= state.running - 1) return undefined

@@ -65,7 +65,10 @@ export function retireBelow(turn: Turn, low: number, cause: Reason): void {
   }
 }
 
-/** Retires a version and all older ones for the operator. If a failure has already ended one of them, the status stops reporting that. */
+/**
+ * Retires a version and all older ones at the operator's command. If a failure has already retired one of them, the status stops reporting
+ * that failure.
+ */
 export function retireByOrder(turn: Turn, newest: number): void {
   const { state, entries } = turn
   const reason: Reason = { code: 'operator', words: 'the operator has retired it' }
@@ -79,7 +82,7 @@ export function retireByOrder(turn: Turn, newest: number): void {
   retireBelow(turn, Math.min(newest + 1, floorOf(state)), reason)
 }
 
-/** A version that this peer has skipped keeps its phase, so that no revert returns to it. */
+/** Retires one version. A version that this peer has skipped keeps its phase, so that a revert never rolls back to it. */
 function retire(turn: Turn, version: number, cause?: Reason): void {
   if (isSkippedHere(turn.state, version)) turn.entries.push({ type: 'served', low: version + 1 })
   else setPhase(turn, version, 'retired', defined({ cause, reason: cause }))
@@ -143,8 +146,7 @@ function needOf(
   upgrades: readonly PathUpgrade[]
 ): Omit<Need, 'peers'> & { readonly peers: Sequence<string> } {
   const next = upgrades.find(each => each.version > version)?.upgrade
-  // Keep serving the version if no later version changes the class. The object answers such calls directly, so retirement would gain
-  // nothing.
+  // Keep serving the version if no later version changes the class. The object serves such calls directly, so retirement would gain nothing.
   if (next === undefined)
     return { version, reason: 'no later version changes this class, so its calls go to the object itself', peers: [] }
   const rule = next.retirement
@@ -169,7 +171,7 @@ function needOf(
       reason: `${peers} may still run it (${names}): it is served until every peer has upgraded`
     }
   }
-  // Objects and timers call a contract, and not a version. After a compatible upgrade, the next version answers them.
+  // Objects and timers call a contract, and not a version. After a compatible upgrade, the next version serves their calls.
   const called = next.compatible ? undefined : (callerReason(state, version, now) ?? timerReason(state, version))
   if (called !== undefined) return { ...known, quietLeftMs, reason: called }
   if (quietLeftMs === 0) return { ...known, reason: undefined }
@@ -177,7 +179,10 @@ function needOf(
   return { ...known, quietLeftMs, reason: `it is retired after ${durationWords(rule.quietMs, 'exact')} without a call` }
 }
 
-/** Whether another peer can still run a version. A peer of another channel may stay behind for years, and needs only its contract. */
+/**
+ * Whether another peer still needs a version to be served. A peer of another channel may stay behind for years, so it counts only if the
+ * next upgrade changes the contract.
+ */
 function needsVersion(
   { log, lineage }: PeerState,
   { announcement }: CountedPeer,
@@ -195,7 +200,7 @@ function callerReason(state: PeerState, version: number, now: Now): string | und
   const { log, lineage, running } = state
   if (lineage === undefined) return undefined
   const contractId = contractIdAt(log, lineage, version)
-  // A repair can bring an earlier contract back.
+  // If a repair has restored this contract, a newer version serves its callers.
   if (contractId === contractIdAt(log, lineage, floorOf(state))) return undefined
   if (callsContract(log, { lineage, floor: floorOf(state), running }, contractId))
     return "this peer's class calls its contract: it is served until a release ends these calls"
@@ -242,7 +247,10 @@ function dateOf(state: PeerState, version: number, upgrades: readonly PathUpgrad
   return dates.length === 0 ? undefined : Math.min(...dates)
 }
 
-/** Returns the class upgrades that have replaced a served version, in ascending order. It reads the whole log, so callers share the result. */
+/**
+ * Returns the class upgrades that have replaced a served version, in ascending order. It scans the whole log, so call it once and pass the
+ * result on.
+ */
 function upgradesOf({ log, lineage, lowest, running }: PeerState): PathUpgrade[] {
   if (lineage === undefined) return []
   return upgradePathTo(log, lineage, running).flatMap(version => {

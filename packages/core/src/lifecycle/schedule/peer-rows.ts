@@ -46,7 +46,7 @@ export function rowOf(
 
 // The next two functions list every field explicitly. Spread syntax would create objects that are larger and several times slower.
 
-/** Returns the entry of one peer in `members`. */
+/** Returns the entry of one peer in a schedule's `members` input. */
 export function toMember(row: Row, { announcement: { peer, load = 0 } }: CountedPeer, overstays: boolean): PeerFacts {
   const [name, groups, labels, running, reachable, place, phase] = row
   return phase === null

@@ -49,8 +49,8 @@ export function waitedForBySchedule(
 }
 
 /**
- * Returns the pause between two decisions that read every peer: one second from 10,000 known peers on. An outdated decision
- * starts nothing, so the pause only delays the announcement that a failure has paused this peer.
+ * Returns the minimum interval between two decisions that read every peer. It grows with the network, up to one second at 10,000 known
+ * peers. An outdated decision never starts an upgrade, so the interval only delays the announcement that a failure has paused this peer.
  */
 export function restMsOf({ roster }: Readonly<PeerState>): number {
   return Math.min(Math.floor(roster.size / 100) * 10, 1000)
@@ -75,7 +75,10 @@ export function selfFacts(state: Readonly<PeerState>, progress: VersionProgress,
   }
 }
 
-/** Other peers wait `patienceMs` for a peer to get ready, and `beginMs` for it to start. Neither wait can begin before the build. */
+/**
+ * Whether this peer is so early that no other peer can have stopped waiting for it. Other peers wait `patienceMs` for a peer to get ready,
+ * and `beginMs` for it to start. Neither wait can begin before the release was built.
+ */
 function isPunctual(
   { log }: Readonly<PeerState>,
   { version, freeSinceMs = Infinity }: VersionProgress,

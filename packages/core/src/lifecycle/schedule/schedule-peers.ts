@@ -57,7 +57,7 @@ export function expandSamples(
 ): readonly string[] {
   const { waitsFor = [], blockedBy = [], counts = [] } = progress.schedule ?? {}
   const peers = new Set([...waitsFor, ...blockedBy])
-  // Use the rows that the schedule has seen. A liar may since have moved to a row of honest peers.
+  // Use the rows that the schedule has seen. A dishonest peer may since have moved to a row of honest peers.
   const sampled = counts.filter(({ count, named }) => count > named.length && named.every(peer => peers.has(peer)))
   const lists = countInRollOut(state, now, questionsOf(state, progress, inputs).rows)
   for (const { class: name, groups, labels, running, reachable, place, phase = null, hasFailed } of sampled) {
@@ -67,10 +67,13 @@ export function expandSamples(
   return [...peers]
 }
 
-/** A silent peer gives up its position only if it has not tried the version. A probation keeps it for `introduceGraceMs`. */
+/**
+ * Whether a peer keeps its position in the roll-out order. A silent peer loses it only if it has not tried the version. During a probation,
+ * it keeps the position for `introduceGraceMs`.
+ */
 function keepsPlace({ isReachable, isInGrace, announcement }: CountedPeer, version: number): boolean {
   const phase = phaseAt(announcement, version) ?? 'known'
-  // A probation is announced late, so it may have begun at a peer that still seems to rehearse.
+  // The start of a probation is announced with a delay, so a peer whose last announced phase is `rehearsing` may be on probation.
   const isOnProbation = isInGrace && (phase === 'rehearsing' || phase === 'introducing' || phase === 'probation')
   return isReachable || isOnProbation || occupiesLimit(phase) || isFailurePhase(phase)
 }
@@ -108,7 +111,7 @@ function questionsOf(
   const overstays = overstaysIn(state, version)
   const { chainId } = entryOf(log, version)
   const { parameter, isExcused } = failuresOf(state, version)
-  // A resume takes the peers that have failed or are inconclusive out of the count, so schedules do not see them.
+  // Hide the peers whose failure or inconclusive result a resume has cleared, so that schedules do not see them.
   const classOf = (peer: CountedPeer) => (isExcused(peer) ? undefined : rollOutClassAt(log, peer.lineage, version))
   const isMember = (peer: CountedPeer): boolean =>
     (isWholeClass || groupsOf(peer.entry).some(group => self.groups.includes(group))) && classOf(peer) === self.class

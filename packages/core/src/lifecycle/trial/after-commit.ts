@@ -7,10 +7,11 @@ import { upgradeAt } from '../../version-log/version-log.js'
 import { applyVerdict, compactTrial, note } from './trial-journal.js'
 import { isWaived } from '../../state/state.js'
 
-// An idle peer commits a version that no call has tested. It then keeps the watch of the trial, and goes on judging the calls (§15).
-// A good verdict ends this. A bad verdict is announced as a failure until the figures recover, and starts no rollback.
+// An idle peer commits a version even if no call has tested it. It then keeps the trial's health signals, and continues to evaluate the
+// calls (§15). A good verdict ends the monitoring. A bad verdict is announced as a failure until the figures recover, but starts no
+// rollback.
 
-/** Keeps the watch of a trial that has just been committed, unless its calls need no further verdict. */
+/** Continues to monitor the calls of a version that has just been committed, unless they need no further verdict. */
 export function keepJudging(turn: Turn, version: number, watch: TrialWatch): void {
   const { state } = turn
   if (state.lineage === undefined || upgradeAt(state.log, state.lineage, version) === undefined) return
@@ -18,7 +19,8 @@ export function keepJudging(turn: Turn, version: number, watch: TrialWatch): voi
   if (policy.off || isWaived(state.versions.get(version), 'health')) return stopJudging(turn)
   const earlier = state.afterCommit
   if (earlier?.watch.failure !== undefined && earlier.version < version) {
-    // The trial has only shown that the version is no worse than a bad one. That must not end the alarm.
+    // The previous version had a bad verdict, so the trial has only shown that this version is no worse. Compare with the older baseline,
+    // so that the failure is not cleared wrongly.
     watch.before = earlier.watch.before
     watch.outgoing.before = earlier.watch.outgoing.before
     watch.answersBefore = earlier.watch.answersBefore
@@ -27,11 +29,14 @@ export function keepJudging(turn: Turn, version: number, watch: TrialWatch): voi
   keep(turn, version, watch)
 }
 
-/** Judges the newest figures of a committed version. Refusals and slow answers count too, because no rollback follows. */
+/**
+ * Evaluates the newest call statistics of a committed version. Rejected calls and high latency count as failures here, because no rollback
+ * follows.
+ */
 export function judgeAfterCommit(turn: Turn, version: number, watch: TrialWatch): void {
   const policy = trialPolicy(turn.state, version)
   if (hasPassedCalls(watch, policy)) return decide(turn, version, 'passed')
-  // The first figures stay, so that the announcement does not change with each call.
+  // Keep the first recorded failure, so that the announcement does not change with each call.
   if (watch.failure !== undefined) return
   const { doubt } = watch
   const failure = judgeCalls(watch, policy) ?? (doubt && evidenceOf(doubt))
@@ -40,13 +45,13 @@ export function judgeAfterCommit(turn: Turn, version: number, watch: TrialWatch)
   keep(turn, version, watch)
 }
 
-/** Stops judging a committed version without a verdict. */
+/** Stops monitoring a committed version without a verdict. */
 export function stopJudging(turn: Turn): void {
   const { afterCommit } = turn.state
   if (afterCommit !== undefined) decide(turn, afterCommit.version, 'waived')
 }
 
-/** Forgets a bad verdict on this version after a `resume`, and counts its calls from zero. */
+/** Clears a bad verdict on this version after a `resume`, and counts its calls from zero. */
 export function judgeAgain(turn: Turn, version: number): void {
   const judged = afterCommitOf(turn.state)
   if (judged?.version !== version || judged.watch.failure === undefined) return

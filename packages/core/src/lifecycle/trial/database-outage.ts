@@ -1,10 +1,10 @@
-// A database that is down makes a good program fail its trial, and the rollback would undo acknowledged writes. So before such a trial
-// fails, the peer asks the program's databases (§15):
+// A database outage makes a good program fail its trial, and the rollback would undo acknowledged writes. So before such a trial fails, the
+// peer checks the program's databases (§15):
 //
-//     asking → stopping → waiting → the trial begins afresh
+//     asking → stopping → waiting → the trial starts again
 //
-// An answer at `asking` or `stopping` lets the trial fail. The second question finds a program that overloads its own database. A trial is
-// excused only once, because a bad release can also crash its database again and again.
+// If the databases respond at `asking` or `stopping`, the trial fails. The second check runs with the program stopped, to detect a program
+// that overloads its own database. A trial restarts only once for an outage, because a bad release can also crash its database repeatedly.
 
 import { classAt } from '../../version-log/version-log.js'
 import { resetCrashCounts } from '../../hosting/supervise.js'
@@ -15,7 +15,7 @@ import { endFailedTrial, restartTrialChecks } from './trial.js'
 
 const askEveryMs = 1000
 
-/** Asks the databases of a program whose trial is about to fail, or waits for one of them. */
+/** Checks the databases of a program whose trial is about to fail, or polls a database that is down. */
 export function driveOutage(turn: Turn): void {
   const { state, now } = turn
   const { log, lineage, running, host } = state
@@ -38,7 +38,7 @@ export function databasesChecked(turn: Turn, id: number, outcome: DatabasesOutco
   if (progress?.phase !== 'trial' || trial === undefined || outage?.effect !== id) return
   outage.effect = undefined
   if (!outcome.ok) {
-    // Forget the failures now, so that they do not count after a restart of the peer either.
+    // Clear the failures now, so that they do not count after a restart of the peer either.
     if (outage.step === 'stopping') restartTrialChecks(turn, progress)
     outage.step = outage.step === 'asking' ? 'stopping' : 'waiting'
     if (outage.step === 'waiting')
@@ -52,6 +52,6 @@ export function databasesChecked(turn: Turn, id: number, outcome: DatabasesOutco
   trial.hadOutage = true
   note(turn, progress.version, { hadOutage: true })
   resetCrashCounts(turn)
-  // As after a start of the peer, the program has its whole start timeout.
+  // Give the program its full start timeout again, as after a start of the peer.
   state.host.startingMonoMs = now.monoMs
 }

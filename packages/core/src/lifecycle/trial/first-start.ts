@@ -1,5 +1,5 @@
-// A changed container without a check may still be migrating its data when the trial begins. A second start could skip the rest of that
-// migration. So the journal records this *first start*, and an interrupted one never counts as finished (R25):
+// A changed container without a health check may still be migrating its data when the trial begins. A second start could skip the rest of
+// that migration. So the journal records this *first start*, and an interrupted one never counts as finished (R25):
 //
 //     running → finished: the trial can commit
 //             → interrupted → undone: the peer returns to the snapshot, and upgrades again
@@ -8,7 +8,8 @@
 // The peer holds the trial if the authors have promised to keep its writes, or if the operator has stopped the peer. It also does so if the
 // snapshot lacks some of the data, because another attempt would run the steps on that data twice.
 //
-// The program's supervisor reports how a first start ends. After a restart of the peer, a running one counts as interrupted.
+// The program's supervisor reports how a first start ends. After a restart of the peer, a first start that was still running counts as
+// interrupted.
 
 import { hasContainers } from '../../descriptor/container.js'
 import { hasOwnCheck, processesOf } from '../../descriptor/program.js'
@@ -18,13 +19,13 @@ import type { Turn } from '../../state/turn.js'
 import { upgradeAt } from '../../version-log/version-log.js'
 import { note, toFirstStartNote } from './trial-journal.js'
 
-/** Why a commit, a backup or a restart waits. */
+/** The reason that is shown while a commit, a backup or a restart waits for the end of a first start. */
 export const firstStartWait: Reason = {
   code: 'firstStart',
   words: 'a changed service has no health check, and may be migrating its data until its start timeout has passed'
 }
 
-/** Changes the state of a version's first start. The entry precedes the one that makes the version the running one. */
+/** Changes the state of a version's first start. Its journal entry comes before the entry that makes the version the running one. */
 export function recordFirstStart(
   turn: Turn,
   progress: VersionProgress,
@@ -37,7 +38,7 @@ export function recordFirstStart(
   note(turn, progress.version, toFirstStartNote(progress))
 }
 
-/** Records the first start that a switch has begun. Data from an interrupted attempt stays in doubt. */
+/** Records that a switch has begun a first start. If an earlier attempt was interrupted, that mark stays, because the data may be partly migrated. */
 export function beginFirstStart(turn: Turn, progress: VersionProgress, writesOutside: boolean): void {
   if (progress.firstStart === 'interrupted') return
   if (writesOutside) progress.undoNeedsOperator = true
@@ -52,7 +53,10 @@ export function endFirstStart(turn: Turn, outcome: 'finished' | 'interrupted' | 
   recordFirstStart(turn, progress, outcome === 'finished' ? undefined : 'interrupted')
 }
 
-/** Handles a switch that has changed the state's version, but has not reported success. Its processes are gone. */
+/**
+ * Handles a switch that has changed the state's version, but has not reported success. Its processes have exited, so a first start counts
+ * as interrupted.
+ */
 export function assumeInterruption(turn: Turn, progress: VersionProgress): void {
   const { log, lineage } = turn.state
   const program = lineage && upgradeAt(log, lineage, progress.version)?.program
@@ -62,8 +66,8 @@ export function assumeInterruption(turn: Turn, progress: VersionProgress): void 
 }
 
 /**
- * Closes an attempt whose data the peer has left. Returns whether the version gets another attempt after an interruption. If not, a
- * resume begins the count anew.
+ * Ends an upgrade attempt whose data the peer no longer uses. Returns whether the version gets another attempt after an interruption. If
+ * not, the count of interruptions is reset, so that a resume starts from zero.
  */
 export function closeAttempt(turn: Turn, progress: VersionProgress): boolean {
   const mayRetry = progress.interruptions < turn.state.config.timing.upgradeAttemptsMax

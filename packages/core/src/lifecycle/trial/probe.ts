@@ -49,7 +49,10 @@ function maybeProbe(turn: Turn, progress: VersionProgress): void {
   })
 }
 
-/** Returns the versions whose probes are sent now: the version on trial or else the next version, and an update that has its turn. */
+/**
+ * Returns the versions whose probes are sent now: the version on trial or else the next version, and an update of Instar that is rehearsed
+ * or on trial.
+ */
 function probed({ state }: Turn): readonly VersionProgress[] {
   const updates = [...state.update.versions.values()].filter(each => each.phase === 'trial' || each.isRehearsed)
   const running = state.versions.get(state.running)
@@ -78,7 +81,10 @@ export function lacksProbeBaseline(turn: Turn, progress: VersionProgress): boole
   return judgingPolicy(state, progress).probe !== undefined
 }
 
-/** A repair of a version on trial gets no baseline probe. If that trial ignores the same probe, the trial of the repair does so too. */
+/**
+ * A repair of a version on trial gets no baseline probe of its own. If that trial ignores the same probe, because the version before it
+ * missed the probe too, the repair's trial also ignores it.
+ */
 export function inheritProbeBaseline({ state }: Turn, repair: number): void {
   const methodOf = (version: number) => trialPolicy(state, version).probe?.method
   const isIgnored = state.versions.get(state.running)?.trial?.missedBefore === true

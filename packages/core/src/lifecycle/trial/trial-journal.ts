@@ -18,7 +18,7 @@ import { toReason, wholeWords, toStoredReason, fromStoredReason } from '../../re
 type TrialNote = Omit<Extract<Turn['entries'][number], { type: 'trial' }>, 'type' | 'version' | 'chainId'>
 
 export function note(turn: Turn, version: number, fields: TrialNote): void {
-  // The trial of an update of Instar starts over with each start of its candidate.
+  // The trial of an update of Instar needs no entries, because it starts again with each start of the new release.
   if (turn.state.update.launch.trial?.version === version) return
   turn.entries.push({
     type: 'trial',
@@ -29,14 +29,16 @@ export function note(turn: Turn, version: number, fields: TrialNote): void {
 }
 
 /**
+ * Begins the trial of a version, and writes its baseline to the journal.
  * @param crashesBefore how often the previous version has crashed recently
- * @param replaced the trial that this version ends, if it is a repair and the operator has not kept that trial
+ * @param replaced the trial that this version ends, if it is a repair and the operator has not approved that trial
  */
 export function beginTrial(turn: Turn, progress: VersionProgress, crashesBefore: number, replaced?: TrialWatch): void {
   const { state, now } = turn
   const { version, probe, probation } = progress
   if (state.lineage === undefined || progress.phase !== 'trial') return
-  // If the old code was crashing already, the crashes of the probation may be its own. They must not fail a repair before its first call.
+  // If the old code was already crashing, it may have caused the crashes during the probation. Ignore them, or a repair could fail before
+  // its first call.
   const { crashes, lastCrash } = probation.crashesBefore === 0 ? probation : { crashes: 0, lastCrash: undefined }
   progress.approval.delete('keepTrial')
   progress.trial = {
@@ -45,11 +47,11 @@ export function beginTrial(turn: Turn, progress: VersionProgress, crashesBefore:
     lastCrash,
     crashesBefore,
     missedBefore: probe.before === 'missed',
-    // A repair must not pass just because it is no worse than the inconclusive version.
+    // Keep the older baseline, so that a repair does not pass just because it is no worse than the inconclusive version.
     answersBefore: replaced?.doubt && replaced.answersBefore
   }
   const upgrade = upgradeAt(state.log, state.lineage, version)
-  // Discard any unanswered probe, because it was sent to the old version.
+  // Discard any pending probe, because it was sent to the old version.
   progress.probe = { effect: undefined, nextMonoMs: now.monoMs + healthPolicyOf(upgrade).waitMs, before: undefined }
   // A version that does not change the class is committed immediately, so its trial needs no journal entry.
   if (upgrade === undefined) return
@@ -68,7 +70,7 @@ function beginningOf({ beganAtMs, crashes, crashesBefore, missedBefore, answersB
   }
 }
 
-/** Returns what the journal keeps about a trial's calls in both directions. */
+/** Returns the fields that the journal stores about a trial's incoming and outgoing calls. */
 export function callNoteOf(trial: TrialWatch): TrialNote {
   const kept = ({ before, wasSuspect }: CallSignals) => ({ wasSuspect, ...defined({ before }) })
   return { ...kept(trial), outgoing: kept(trial.outgoing) }
@@ -94,7 +96,7 @@ export function foldTrial(state: PeerState, entry: Extract<JournalEntry, { type:
     progress.trial = { ...createTrialWatch({ wallMs: beganAtMs, monoMs }), crashesBefore, missedBefore }
   }
   const { trial } = progress
-  // After the commit, `state.afterCommit` has the same watch, so that later entries reach it.
+  // After the commit, `state.afterCommit` refers to the same `trial` object, so later journal entries update it too.
   if (entry.verdict !== undefined) applyVerdict(state, entry.version, entry.verdict, trial)
   if (trial === undefined) return
   if (lastedMs !== undefined) trial.begunMonoMs = monoMs - lastedMs
@@ -110,7 +112,7 @@ export function foldTrial(state: PeerState, entry: Extract<JournalEntry, { type:
   Object.assign(trial, defined({ answersBefore, doubtedMs, wasInTime, hadOutage }))
 }
 
-/** Stores what the calls have shown about a committed version. An `open` verdict needs the watch. */
+/** Stores the verdict on the calls of a committed version. The verdict `open` means that monitoring continues, and needs the argument `watch`. */
 export function applyVerdict(
   state: PeerState,
   version: number,

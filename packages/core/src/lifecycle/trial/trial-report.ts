@@ -11,9 +11,9 @@ import { trialPolicy } from '../../state/policy.js'
 import { defined } from '../../primitives/defined.js'
 import { wholeWords } from '../../reason.js'
 
-/** Describes a trial to people (R18). */
+/** The state of a trial, as the status shows it to operators (R18). */
 export interface TrialReport {
-  /** The number of recent calls that the object answered. `errors` counts the unexpected errors among them. */
+  /** The number of recent calls that the object has handled. `errors` counts the unexpected errors among them. */
   readonly calls: number
   readonly errors: number
   /** The number of successful calls. A commit waits until this number reaches `answeredMin`, or until `idleLeftMs` has passed. */
@@ -32,7 +32,7 @@ export interface TrialReport {
   readonly stableLeftMs: number
   readonly timeoutLeftMs?: number
   readonly idleLeftMs?: number
-  /** Sentences without a full stop that explain what is not judged, and why. */
+  /** Sentences without a full stop that explain which signals are ignored, and why. */
   readonly remarks: readonly string[]
   /** Why the trial failed. Present only while the peer keeps running the failed version. */
   readonly failure?: string

@@ -77,7 +77,7 @@ export function endTrials(turn: Turn): void {
     if (atMs > now.monoMs) wakeAtMono(turn, atMs)
 }
 
-/** Returns to the snapshot after an interrupted first start, or leaves that decision to the operator (R25). */
+/** After an interrupted first start, rolls back to the snapshot, or leaves that decision to the operator (R25). */
 function handleInterruption(turn: Turn, progress: VersionProgress, watch: TrialWatch): void {
   const { state } = turn
   const { version } = progress
@@ -89,8 +89,8 @@ function handleInterruption(turn: Turn, progress: VersionProgress, watch: TrialW
 }
 
 /**
- * A repair does not wait for a first start, but must not inherit half-migrated data either. So the peer first returns to the snapshot, if it
- * may (R25). Returns whether it does.
+ * Rolls back to the snapshot if a repair arrives during a first start, and a rollback is allowed (R25). The repair does not wait for the
+ * first start to finish, but must not get half-migrated data. Returns whether the rollback has begun.
  */
 export function maybeRollBackFirst(turn: Turn, repair: number): boolean {
   const { state } = turn
@@ -121,7 +121,7 @@ function withObstacle(obstacle: Words, missing: Words): Words {
     : { code, words, withOutput: `${lead}: ${wholeWords(obstacle)}; ${wholeWords(missing)}` }
 }
 
-/** Fails a trial that is unhealthy or has run out of time. That can start a rollback, so look at the phase afterwards. */
+/** Fails a trial that is unhealthy or has timed out. That can start a rollback, so check the phase afterwards. */
 export function judgeTrial(turn: Turn, progress: VersionProgress, watch: TrialWatch): void {
   const { state, now } = turn
   const policy = judgingPolicy(state, progress)
@@ -160,7 +160,10 @@ export function missingForCommit(
   )
 }
 
-/** A failed trial must not end in a commit, even if no rollback exists. Other peers would take that commit for a success. */
+/**
+ * Returns why a failed trial waits: for a database, or for the operator. It must not be committed even if no rollback exists, because other
+ * peers would count the commit as a success.
+ */
 function whyInterrupted(state: PeerState, { version }: VersionProgress, watch: TrialWatch): Words | undefined {
   if (watch.outage !== undefined) return outageWords(watch.outage.silent)
   return watch.failure === undefined || rollsBackByItself(state, version, watch)
@@ -174,9 +177,9 @@ function outageWords(silent: string | undefined): string {
     : `it waits for its database ${silent}, which does not answer; its trial then begins afresh`
 }
 
-/** Returns what the version itself has not shown yet. */
+/** Returns which condition for the commit the version itself has not met yet, such as the minimum trial duration. */
 function missingHere(state: PeerState, progress: VersionProgress, watch: TrialWatch, now: Now): Words | undefined {
-  // An update of Instar need not mend a service that did not run before.
+  // An update of Instar is not required to fix a service that did not run before.
   if (state.host.status !== 'up' && !(progress.isUpdate && keptCrashingBefore(watch)))
     return inSentence(state.host.lastError ?? 'it is starting', clause => `host process is down: ${clause}`)
   const stableMs = stableMsOf(state, progress)
@@ -192,8 +195,8 @@ function stableMsOf(state: PeerState, progress: VersionProgress): number {
 }
 
 /**
- * Returns an obstacle to the commit that lies outside the version: a hold, expired trust metadata, or failures at other peers. These waits have no
- * timeout, because no peer rolls back because of a report.
+ * Returns a reason outside the version that blocks the commit: a hold, expired trust metadata, or failures at other peers. These waits have
+ * no timeout, because a peer never rolls back because of another peer's report.
  */
 function missingWithoutTimeout(state: PeerState, progress: VersionProgress, now: Now): string | undefined {
   const { version } = progress
@@ -207,9 +210,8 @@ function missingWithoutTimeout(state: PeerState, progress: VersionProgress, now:
 }
 
 /**
- * Handles a failed trial. If the program has databases, the peer first asks whether they answer; see database-outage.ts.
- *
- * @param isUnstarted whether the program does not start, and the rollback must be called off if the old one does not start either
+ * Handles a failed trial. If the program has databases, the peer first checks whether they respond; see database-outage.ts.
+ * @param isUnstarted whether the program does not start. The rollback is then cancelled if the old program does not start either
  */
 export function failTrial(turn: Turn, progress: VersionProgress, cause: Reason, isUnstarted = false): void {
   const { log, lineage } = turn.state
@@ -271,7 +273,8 @@ export function rollBack(turn: Turn, version: number, cause: Reason): void {
   if (progress?.phase !== 'trial' || version !== state.running || state.lineage === undefined) return
   // No rollback is needed if the peer is already upgrading to a later version with a fix (§4).
   if (isSwitchingToLater(state)) return
-  // Only the operator, who has been asked, can give up the writes that the authors have promised to keep.
+  // A rollback by the operator also undoes an interrupted first start. Only the operator may discard the writes that the authors have
+  // promised to keep.
   const { code } = cause.code === 'operator' ? (progress.trial?.failure ?? cause) : cause
   if (code === 'interrupted') recordFirstStart(turn, progress, 'undone')
   // A version that did not change the class can always be rolled back, because only the version number changes.
@@ -308,7 +311,7 @@ export function rollbackFailed(turn: Turn, cause: Reason, isResourceShortage: bo
   turn.entries.push({ type: 'phase', version, chainId, phase, attempt, cause: withOutput, reason })
 }
 
-/** Calls off the rollback of a program that does not start, because the old program does not start either. Returns whether it did. */
+/** Cancels the rollback of a program that does not start, because the old program does not start either. Returns whether it did. */
 export function maybeReturnToTrial(turn: Turn): boolean {
   const { state, now } = turn
   const progress = state.versions.get(state.running)
@@ -368,10 +371,11 @@ export function recordCallFigures(turn: Turn, fact: Extract<Fact, { fact: 'healt
 export function recordTrialCalls(turn: Turn, watch: TrialWatch, fact: Extract<Fact, { fact: 'health' }>): void {
   const { state } = turn
   const { version, round, outgoing = { figures: noCalls } } = fact
-  /** Stores the report on one direction, and returns whether the journal must learn of it. */
+  /** Stores the report on incoming or outgoing calls, and returns whether the journal needs an update. */
   const record = <Call>(signals: CallSignals<Call>, report: CallReport<Call>): boolean => {
     const { before, wasSuspect } = signals
-    // A peer that was killed during its switch has lost the baseline. Assume no errors, because a rollback is safer than a blind commit.
+    // A peer that was killed during its switch has lost the baseline. Assume no errors, because a rollback is safer than a commit without
+    // any comparison.
     signals.before ??= report.before ?? noCalls
     if (round === watch.round) {
       signals.figures = report.figures
@@ -401,7 +405,10 @@ export function crashedOnTrial(turn: Turn, cause: Reason, call?: FailedCall, isF
   restartStablePeriod(turn)
 }
 
-/** Starts the `stableMs` period of a trial again. A fault of the machine does not count against the version, but proves nothing either. */
+/**
+ * Restarts the `stableMs` period of a trial. A machine fault does not count against the version, but the time before it does not count as
+ * stable either.
+ */
 export function restartStablePeriod({ state, now }: Turn): void {
   const progress = state.versions.get(state.running)
   if (progress?.phase === 'trial') progress.watchedMonoMs = now.monoMs
@@ -422,6 +429,7 @@ export function restartTrialChecks(turn: Turn, progress: VersionProgress): void 
   note(turn, version, { failure: '', lastedMs: 0, crashes: 0, ...callNoteOf(trial) })
 }
 
+/** Applies the operator's approval to a trial: clears its failure, and stops evaluating its health. */
 export function approveTrial(turn: Turn, progress: VersionProgress): void {
   const { trial, version } = progress
   if (badVerdictOf(turn.state)?.version === version) stopJudging(turn)
@@ -433,7 +441,7 @@ export function approveTrial(turn: Turn, progress: VersionProgress): void {
   note(turn, version, { approved: true, failure: '' })
 }
 
-/** Decides whether a trial is inconclusive after a report on its answers. The journal keeps the inconclusive result and its baseline. */
+/** Decides whether a trial is inconclusive after a report on its responses. The journal stores the inconclusive result and its baseline. */
 function recordAnswers(turn: Turn, trial: TrialWatch, report: Extract<Fact, { fact: 'health' }>): void {
   const { version, round, answers, answersBefore, failingRoutes = [] } = report
   const { off, minCalls } = trialPolicy(turn.state, version)
@@ -467,8 +475,8 @@ function countInconclusiveTime({ now }: Turn, trial: TrialWatch): void {
 }
 
 /**
- * Returns why only a person may roll this trial back, if so. Without the limit on inconclusive time, a caller could keep a trial open for days, and then
- * make it fail.
+ * Returns why this trial must not roll back automatically, or undefined if it may. The limit on inconclusive time is needed, because a
+ * caller could otherwise keep a trial open for days, and then make it fail to undo all its writes.
  */
 function whyRollbackNeedsPerson(state: Readonly<PeerState>, version: number, trial: TrialWatch): Words | undefined {
   if (trial.unreadable !== undefined || trial.doubtedMs < longInconclusiveMs) return trial.unreadable
@@ -479,12 +487,15 @@ function whyRollbackNeedsPerson(state: Readonly<PeerState>, version: number, tri
     : undefined
 }
 
-/** Ends an inconclusive result about a single route after a resume. A rare route may not get its next call for days. */
+/** Clears an inconclusive result about a single failing route after a resume. A rarely used route may not get its next call for days. */
 function acceptFailingRoute(turn: Turn, { version, trial }: VersionProgress): void {
   if (trial?.doubt?.kind === 'failingRoute') setInconclusive(turn, version, trial, undefined)
 }
 
-/** Marks an inconclusive trial after a signed resume, so that it holds no other peer. A later inconclusive result holds them again. */
+/**
+ * Marks an inconclusive trial as excused after a signed resume, so that it no longer blocks other peers. A later inconclusive result blocks
+ * them again.
+ */
 export function excuseInconclusive(turn: Turn, progress: VersionProgress): void {
   const { version, trial } = progress
   acceptFailingRoute(turn, progress)

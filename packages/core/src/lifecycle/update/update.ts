@@ -1,12 +1,14 @@
-// Updates Instar itself (docs/operating/updating-instar.md). Two processes share the work:
+// Updates Instar itself (docs/operating/updating-instar.md). Two processes share the work: the previous release, and the new one (the
+// *candidate*).
 //
 //   previous release:  fetching → waiting → (rehearsal, slot) → activating → exit
 //   candidate:         trial → commit, or rollingBack → exit
 //
-// The gates, the orders and the judge of the trial are those of the service (terms.ts).
+// The gates, the operator's commands and the health evaluation are the same as for the service (terms.ts).
 //
-// The rules here never read which version of the service runs. So it does not matter that a walk or a newcomer skips the version of an
-// update, and the service never waits for an update that has failed. An update is committed when the peer's release is at least as new.
+// The rules here never read which version of the service runs. So it does not matter that a multi-version upgrade or a new peer skips the
+// version of an update, and the service never waits for an update that has failed. An update is committed when the peer's release is at
+// least as new.
 
 import { backoffMs } from '../../config.js'
 import { skipsSeries } from '../../descriptor/runtime.js'
@@ -40,7 +42,7 @@ import { judgeTrial, missingForCommit, recordTrialCalls } from '../trial/trial.j
 import { defined } from '../../primitives/defined.js'
 import { hasService } from '../../roster/entry.js'
 
-/** Moves the updates of Instar on. Call it before `driveSlots`. */
+/** Advances the pending updates of Instar. Call it before `driveSlots`. */
 export function driveUpdates(turn: Turn): void {
   const { state } = turn
   const { versions, launch } = state.update
@@ -80,7 +82,7 @@ function obstacleTo(
   return { phase: 'known', reason: `the peer must first run the series after Instar ${state.config.instar}` }
 }
 
-/** Describes an update that is not the next one. */
+/** Returns the phase and the reason of an update that the peer does not install next. */
 function standingBeside(next: PublishedUpdate | undefined, obstacle: Standing | undefined): Standing {
   if (obstacle === undefined)
     return { phase: 'superseded', reason: `the update of version ${next?.version} replaces it` }
@@ -88,7 +90,10 @@ function standingBeside(next: PublishedUpdate | undefined, obstacle: Standing | 
   return { phase: 'halted', reason: `${obstacle.reason}, which no version delivers: install it by hand` }
 }
 
-/** Fetches the candidate, and restarts the peer in its turn. Even the rehearsal waits for that turn, because it runs outside the sandbox. */
+/**
+ * Fetches the new release of Instar, and restarts the peer once all gates are open. Even the rehearsal waits for the gates, because it runs
+ * outside the sandbox.
+ */
 function prepare(turn: Turn, progress: UpdateProgress, update: PublishedUpdate, bundle: string): void {
   const { state, now } = turn
   const { version, release } = update
@@ -117,7 +122,7 @@ function prepare(turn: Turn, progress: UpdateProgress, update: PublishedUpdate, 
     return wakeAtMono(turn, progress.retryMonoMs)
   }
   maybeEvaluateSchedule(turn, progress)
-  // A full group is left to `askForSlot`, which must run to keep this peer's place in the queue.
+  // Do not stop at a closed limit gate. `askForSlot` must run below, to keep this peer's position in the queue for a slot.
   const gate = firstClosed(state, progress, now)
   if (gate !== undefined && (gate.gate !== 'limit' || isChangingVersion(state)) && !isOpen(gate)) return
   if (!progress.isRehearsed) {
@@ -138,7 +143,7 @@ function prepare(turn: Turn, progress: UpdateProgress, update: PublishedUpdate, 
   maybeStartTask(turn, progress, { step: 'restart', version, release, bundle })
 }
 
-/** Runs in the candidate. */
+/** Commits or rolls back the trial of an update. It runs in the process of the new release. */
 function judgeCandidate(turn: Turn, progress: UpdateProgress): void {
   const { state } = turn
   const { version } = progress
@@ -150,7 +155,7 @@ function judgeCandidate(turn: Turn, progress: UpdateProgress): void {
     const isStopped = updateStopOf(state, version) !== undefined || isHeld(state, version)
     if (cause === undefined && update?.release === state.config.instar && !isStopped)
       maybeCommit(turn, progress, update.stableMs)
-    // A halt or a hold shows nothing about the release, so it leaves no cause.
+    // A halt or a hold is not a failure of the release, so `cause` is undefined in that case.
     else moveUpdate(turn, progress, 'rollingBack', cause)
   }
   if (progress.phase !== 'rollingBack') return
@@ -158,7 +163,7 @@ function judgeCandidate(turn: Turn, progress: UpdateProgress): void {
   maybeStartTask(turn, progress, { step: 'leave', version })
 }
 
-/** Returns why the candidate has not got as far as the previous release: it reaches no member, or the service does not start. */
+/** Returns why the new release of Instar works worse than the previous one: it reaches no member, or the service does not start. */
 function failureToStart(turn: Turn, { before }: UpdateProgress): Reason | undefined {
   const { state, now } = turn
   const { host, update, config, startedMonoMs } = state
@@ -173,7 +178,7 @@ function failureToStart(turn: Turn, { before }: UpdateProgress): Reason | undefi
   // A program may take long for its first start.
   const limit = host.failures > 1 ? 'updateSilenceMs' : 'transformMs'
   const isLate = host.status === 'down' && elapsedMs >= config.timing[limit]
-  // A host that has run and then crashed is left to the judge of the trial.
+  // If the host has run and then crashed, the trial's health evaluation handles that.
   if (before?.wasServing !== true || !isLate || (host.crashes > 0 && host.failures <= 1)) return undefined
   return inSentence(
     host.lastError ?? toReason('notStarted', 'it does not start'),
@@ -181,7 +186,7 @@ function failureToStart(turn: Turn, { before }: UpdateProgress): Reason | undefi
   )
 }
 
-/** Returns the evidence of the trial. All crashes since the start of this process belong to it. */
+/** Updates and returns the health signals of the update's trial. All crashes since the start of this process count. */
 function updateWatch({ state: { host, startedMonoMs }, now }: Turn, progress: UpdateProgress): TrialWatch {
   const { wasServing = false, hasAnsweredProbe = false, calls = noCalls, outgoing, answers } = progress.before ?? {}
   const watch = (progress.trial ??= {
@@ -217,7 +222,7 @@ export function recordUpdateCalls(turn: Turn, report: Extract<Fact, { fact: 'cal
   })
 }
 
-/** A trial that could have ended may keep later releases waiting for this long. */
+/** How long a trial may delay later releases after its minimum duration has passed. */
 const overtimeMs = 10 * 60_000
 
 function maybeCommit(turn: Turn, progress: UpdateProgress, stableMs: number): void {
@@ -229,7 +234,8 @@ function maybeCommit(turn: Turn, progress: UpdateProgress, stableMs: number): vo
   const missing = requestProof(turn, progress) ?? missingForCommit(state, progress, watch, now)
   if (missing === undefined) return maybeStartTask(turn, progress, { step: 'commit', version })
   progress.reason = missing
-  // An inconclusive trial or in a paused roll-out waits for a person, but no release may wait for it.
+  // An inconclusive trial or a paused roll-out waits for a person. If a later release is waiting too, roll the update back, so that it does
+  // not block that release.
   const isStalled =
     whyInconclusive(progress) !== undefined ||
     !healthGate(state, version, now, progress).open ||
@@ -240,7 +246,7 @@ function maybeCommit(turn: Turn, progress: UpdateProgress, stableMs: number): vo
   moveUpdate(turn, progress, 'rollingBack', { code: 'replaced', words })
 }
 
-/** Starts the checks that only an update needs, and returns what they have not shown yet. */
+/** Starts the checks that only an update of Instar needs. Returns the reason to wait if one has not passed yet. */
 function requestProof(turn: Turn, progress: UpdateProgress): Words | undefined {
   const { state } = turn
   const { version, before } = progress
@@ -250,7 +256,8 @@ function requestProof(turn: Turn, progress: UpdateProgress): Words | undefined {
   }
   if (before?.hadContact !== true || state.update.hasProof) return undefined
   const asked = sourcesOf(turn).filter(({ peer }) => state.asked.has(peer))
-  // A candidate does not store the versions that need it, and a member that runs one may have deleted all older code.
+  // Skip members that run a version which is not in this peer's log. The release on trial does not store the versions that need it, and
+  // such a member may have deleted all older code.
   const sources = asked.filter(({ peer }) => (state.roster.get(peer)?.announcement.floor ?? 0) <= state.log.length)
   if (asked.length > 0) maybeStartTask(turn, progress, { step: 'prove', version, sources })
   return 'it must sync with another member and fetch from it, to prove that it could receive its own repair'
@@ -267,7 +274,10 @@ function versionWaitingFor(state: PeerState, update: number): number | undefined
   return (later ?? ready)?.version
 }
 
-/** Lists the connected members, each with a small bundle that it must have: the module of its class. */
+/**
+ * Lists the connected members from which the new release can test a download. Each comes with a small bundle that it must have: the module
+ * of its class.
+ */
 function sourcesOf({ state, now }: Turn): Array<{ peer: string; bundle: string }> {
   const { log, neighbours = [], roster } = state
   const members = peersWhere(

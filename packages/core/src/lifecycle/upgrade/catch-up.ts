@@ -22,10 +22,12 @@ import { maybeEvaluateSchedule } from './upgrade.js'
 import type { Words } from '../../reason.js'
 import { announcesSkip } from '../../roster/entry.js'
 
-// A peer that has fallen behind upgrades through several versions in one host switch, which the code calls a *walk* (§14). A walk has one
-// rehearsal, and only its last version gets a trial. This is safe because other peers have already committed all of these versions.
+// A peer that has fallen behind upgrades through several versions in one host switch (§14). Such a *multi-version upgrade* is stored in the
+// field `walk`. It has one rehearsal, and only its last version gets a trial. This is safe because other peers have already committed all
+// of these versions.
 //
-// A walk needs no code of the patches that it skips. It ends before the first blocked version. After a failed walk, the peer upgrades one version at a time.
+// A multi-version upgrade needs no code of the patches that it skips. It ends before the first blocked version. If it fails, the peer
+// upgrades one version at a time.
 
 /** The highest number of versions in one upgrade. It is limited because the host plan lists the code of every step. */
 const stepsMax = 64
@@ -166,7 +168,7 @@ function checkForWalk(turn: Turn, progress: VersionProgress): boolean {
   if (traitsOf(upgrade).takesSnapshot || state.hasExec === true) return false
   // Each version with a `settled` check must finish its work before the next one starts.
   if ([upgrade, state.host.plan?.object].some(each => traitsOf(each).hasSettledCheck)) return false
-  // The last member of a group must stop before this version.
+  // With `beforeLast`, the last member of a group must wait before this version, so the version needs its own upgrade.
   if (upgrade?.schedule.beforeLast !== undefined) return false
   const gates = [
     trustGate(state, version, now),

@@ -25,6 +25,7 @@ export function isWalkStopped(state: Readonly<PeerState>, { from, to }: Walk): b
   return walked.some(({ version, phase }) => phase !== 'superseded' && haltOrForkOf(state, version) !== undefined)
 }
 
+/** Handles the result of loading all steps of a multi-version upgrade in a test process, on an empty state. */
 export function walkRehearsed(turn: Turn, walk: Walk, outcome: LoadOutcome): void {
   walk.effect = undefined
   if (outcome.ok) walk.isRehearsed = !maybeRehearseOnCopy(turn, walk, outcome.hasReadEntry === true)
@@ -36,7 +37,10 @@ function retryLater({ state, now }: Turn, walk: Walk): void {
   walk.retryMonoMs = now.monoMs + backoffMs(state.config.timing, ++walk.attempt)
 }
 
-/** Starts a rehearsal on the real state if there is data to count or to replay, because this peer may lose more than the others (R28). */
+/**
+ * Starts a rehearsal on a copy of the real state, if there is data to count or to replay. Other peers have passed these versions, but this
+ * peer's data may suffer losses that theirs did not (R28).
+ */
 function maybeRehearseOnCopy(turn: Turn, walk: Walk, hasReadEntry: boolean): boolean {
   const { state } = turn
   const version = walk.to
@@ -51,14 +55,20 @@ function maybeRehearseOnCopy(turn: Turn, walk: Walk, hasReadEntry: boolean): boo
   return true
 }
 
-/** Returns the order for the last transform that needs a count. A later revert does not excuse that transform. */
+/**
+ * Returns the request to count the data, for the last transform that needs a count. That transform needs the count even if a later version
+ * reverts it.
+ */
 function findCountOrder(state: PeerState, { to }: Walk): CountOrder | undefined {
   const { steps } = planOf(state, goalAt(state, to), 0)
   const counted = steps.filter(({ transform }) => transform === 'whole' || transform === 'entries')
   return counted.flatMap(step => countOrderFor(state, step.to) ?? []).at(-1)
 }
 
-/** Unless the rehearsal on the copy has passed, the peer upgrades one version at a time. It then stops before the version that is caught. */
+/**
+ * Handles the result of rehearsing a multi-version upgrade on a copy of the state. Unless it has passed, the peer upgrades one version at a
+ * time, and so stops before the version that is at fault.
+ */
 export function walkRehearsedOnCopy(turn: Turn, walk: Walk, outcome: RehearsalOutcome): void {
   walk.effect = undefined
   // A peer that has just returned may still be starting its host.
@@ -67,7 +77,7 @@ export function walkRehearsedOnCopy(turn: Turn, walk: Walk, outcome: RehearsalOu
   const count = reconcileCount(outcome.rehearsed.count, undefined, findCountOrder(turn.state, walk))
   const { stateVersion, atMs, replay } = outcome.rehearsed
   const { routes: _, ...kept } = replay ?? { reads: 0, differences: [] }
-  // The peer reports what it has tested. It drops the times and sizes, because they belong to no single version.
+  // Keep what was tested, for the peer's report. Drop the times and sizes, because they belong to no single version.
   const passed = { ...unmeasured, stateVersion, atMs, ...defined({ count, replay: replay && kept }) }
   if (whyCaught(passed) !== undefined) return walkFailed(turn, walk, undefined)
   walk.isRehearsed = true

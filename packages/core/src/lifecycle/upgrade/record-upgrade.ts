@@ -28,7 +28,7 @@ export function recordUpgradeTo(turn: Turn, version: number): void {
   const [left, replaced] = [before?.phase, isWaived(before, 'health') ? undefined : before?.trial]
   if (left === 'trial' || left === 'rollingBack') setPhase(turn, state.running, 'committed')
   if (before !== undefined) recordFirstStart(turn, before, undefined)
-  // A walk can pass a version whose probation has not ended. That version must not be blamed for the crashes of this trial.
+  // A multi-version upgrade can pass a version whose probation has not ended. That version must not be blamed for the crashes of this trial.
   for (const { version: passed, phase } of state.versions.values())
     if (passed < version && (phase === 'introducing' || phase === 'probation')) setPhase(turn, passed, 'known')
   state.running = version
@@ -44,18 +44,18 @@ export function recordUpgradeTo(turn: Turn, version: number): void {
     progress.attempt = 0
     beginTrial(turn, progress, crashesBefore, replaced)
   }
-  // The hold came too late to cancel the switch.
+  // The operator's hold came too late to cancel the switch, so roll back now.
   if (heldOnPathTo(state, version) !== undefined) rollBack(turn, version, operatorRollback)
 }
 
 /**
- * Records that the object runs the old version again. The peer retries the failed version only after a `resume`, or if the health policy
- * allows a retry (§4).
+ * Records that the object runs the old version again. The peer retries the failed version only after a `resume` (§4), or if it has undone
+ * an interrupted first start.
  */
 export function leave(turn: Turn, version: number): void {
   const { state } = turn
   const progress = progressOf(state, version)
-  // After a restart, the cause still says that the rollback has failed.
+  // After a restart, the stored cause may still say that the rollback has failed. Replace it, because the rollback has now succeeded.
   const late: Reason = { code: 'failed', words: 'its rollback needed several attempts' }
   const cause = progress.cause?.code === 'rollbackFailed' ? late : progress.cause
   const { lineage } = state
@@ -71,7 +71,8 @@ export function leave(turn: Turn, version: number): void {
   turn.entries.push({ type: 'running', version: state.running, chainId: chainIdPrefix(state.log, state.running) ?? '' })
   setPhase(turn, version, 'rolledBack', defined({ cause, reason: cause }))
   const isUndone = progress.firstStart === 'undone'
-  // The data keeps the unfinished work of the first start, and another attempt would skip the rest of it (R25).
+  // If the rollback keeps the data, the first start stays interrupted. The data contains its unfinished migration, and another attempt
+  // would skip the rest (R25).
   if (keepsData) recordFirstStart(turn, progress, progress.firstStart && 'interrupted')
   else if (closeAttempt(turn, progress) && isUndone && cause?.code !== 'operator') startAgain(turn, progress)
   if (lineage === undefined) return
@@ -80,26 +81,29 @@ export function leave(turn: Turn, version: number): void {
 }
 
 /**
- * Keeps serving the versions that a rolled-back walk has passed (§14). Otherwise the host would unload their twins, and delete the data
- * that only these versions store. They need no probation, because most peers have committed them.
+ * Keeps serving the versions that a rolled-back multi-version upgrade has passed (§14). Otherwise the host would unload their twins, and
+ * delete the data that only these versions store. They need no probation, because most peers have committed them.
  */
 function keepWalkedVersions(turn: Turn, left: number, lineage: Lineage): void {
   const { state, now } = turn
   for (const version of upgradePathTo(state.log, lineage, left)) {
     if (version <= state.running || version === left) continue
-    // The journal has no entry for a version that stayed `known`, so a restart during the trial forgets that version.
+    // The journal has no entry for a version that stayed `known`, so its progress is missing after a restart during the trial.
     const progress = state.versions.get(version) ?? newProgress(version, 'known', now.wallMs)
     state.versions.set(version, progress)
     if (progress.phase !== 'known' && !isInHost(progress.phase)) continue
-    // The walk has rebuilt the twin, so earlier failures must no longer keep it out of the host.
+    // The multi-version upgrade has rebuilt the twin, so earlier failures must no longer keep it out of the host.
     progress.leftOut = undefined
-    // The step through `known` clears the missed probation, also in the journal.
+    // Passing through the phase `known` clears the missed probation, also in the journal.
     setPhase(turn, version, 'known')
     setPhase(turn, version, 'introduced')
   }
 }
 
-/** Updates the object's lineage. An upgrade or a change of the channel can change the start from which it gets a later version. */
+/**
+ * Updates the object's lineage after an upgrade or a change of the channel. Either can change the source version from which the peer
+ * upgrades to a later version.
+ */
 export function followPath(turn: Turn): void {
   const { state } = turn
   const before = state.lineage

@@ -76,7 +76,8 @@ function restartsForConfig(state: PeerState, goal: Goal, { configChanges }: Host
   const { status, isSpent, plan } = state.host
   if (status === 'down' || isSpent || plan?.configChanges === configChanges || goal.object !== state.running)
     return false
-  // Every new host gets the new values, and restarts its program with them. A class must still be able to unload bad code at once.
+  // Every new host gets the new configuration, and restarts its program with it. A class is exempt when it withdraws a version, because it
+  // must unload bad code at once.
   return traitsOf(plan?.object).restartsService || purposeOf(state, goal).purpose !== 'withdraw'
 }
 
@@ -97,7 +98,7 @@ function switchHost(turn: Turn, goal: Goal, planned: HostPlan): void {
   const { state, now } = turn
   const { host } = state
   const { purpose, version } = purposeOf(state, goal)
-  // Only an upgrade may wait long, because a rollback cannot cancel another kind of switch.
+  // Only an upgrade may wait for the running program. A rollback cannot cancel the other kinds of switch, so they must not take long.
   const patience = purpose === 'upgrade' ? patienceOf(state, progressOf(state, goal.object), now) : undefined
   const plan = { ...planned, ...defined({ patience }) }
   host.lastPlan = plan.plan
@@ -209,7 +210,7 @@ export function switched(turn: Turn, outcome: SwitchOutcome): void {
     host.building = new Set(outcome.building)
     host.lastError = undefined
     host.upMonoMs = turn.now.monoMs
-    // The time before the first start proves nothing about a version on trial.
+    // The time before the host's first successful start does not count towards the stable period of a trial.
     if (host.startingMonoMs !== undefined && host.failures > 0) {
       restartStablePeriod(turn)
       host.failures = 0
@@ -244,7 +245,7 @@ export function switched(turn: Turn, outcome: SwitchOutcome): void {
 
 type SwitchFailure = Extract<SwitchOutcome, { ok: false }>
 
-/** Whether a program that has never been ready here runs without a port. Its failure then has advice of its own. */
+/** Whether a program that has never been ready here may be a worker without a port. Its failure message then already contains specific advice. */
 function looksLikeWorker(host: HostState, { object: { program } }: HostPlan, { cause }: SwitchFailure): boolean {
   return !host.began && cause.code === 'programLate' && program !== undefined && mayBeWorker(program)
 }
@@ -280,15 +281,15 @@ function switchFailed(turn: Turn, switching: NonNullable<HostState['switching']>
   const isStuck = purpose === 'rollBack' && outcome.stateVersion !== switching.plan.object.version
   if (isStuck && !(outcome.programFailed === true && maybeReturnToTrial(turn)))
     rollbackFailed(turn, outcome.cause, isResourceShortage && outcome.restoreFailed !== true)
-  // The rows have gone back, and cannot return. Only the old version can run on them, so the rollback begins afresh.
+  // The database is already restored to the old version, and that cannot be undone. Only the old version can run on it, so the rollback starts again.
   const left = state.versions.get(state.running)
   if (purpose === 'start' && outcome.restoreFailed === true && left?.phase === 'rollingBack') left.attempt = 0
   if (host.status === 'down' || isResourceShortage || (purpose !== 'upgrade' && purpose !== 'introduce')) {
     host.failures++
-    // A program's time begins when the machine lets it start.
+    // A program's start timeout begins only when the machine has the resources to start it.
     if (isResourceShortage && host.startingMonoMs !== undefined) host.startingMonoMs = now.monoMs
     const isExcused = isResourceShortage || isStillStarting(turn, switching.plan, outcome)
-    // A service that is down must notice soon that the missing thing is back.
+    // If the service is down for an external cause, retry often, so that it starts soon after the missing resource or server is back.
     const pauseMsMax = isExcused && host.status === 'down' ? excusedPauseMsMax : Infinity
     host.retryMonoMs = now.monoMs + Math.min(pauseMsMax, backoffMs(timing, host.failures))
     if (purpose === 'start' && !isExcused) startFailed(turn, switching.plan, outcome)
@@ -297,13 +298,19 @@ function switchFailed(turn: Turn, switching: NonNullable<HostState['switching']>
 
 const excusedPauseMsMax = 10_000
 
-/** After a start of the peer, a program has its whole start timeout for any number of tries. It may need a server that starts later. */
+/**
+ * Whether a program is still within its start timeout after a start of the peer. It may fail any number of times in that period, because it
+ * may need a server that starts later.
+ */
 function isStillStarting({ state: { host }, now }: Turn, { object }: HostPlan, outcome: SwitchFailure): boolean {
   if (outcome.programFailed !== true || host.startingMonoMs === undefined) return false
   return now.monoMs < host.startingMonoMs + traitsOf(object).readyMs
 }
 
-/** Whether the old version is down too after a failed upgrade. A replicated program has no snapshot, so it may have caused that itself. */
+/**
+ * Whether the old version is down too after a failed upgrade. This is false for a replicated program: it has no snapshot, so the new
+ * version may have broken the old one's data.
+ */
 function failsWithOld({ host }: PeerState, { object }: HostPlan): boolean {
   return host.status === 'down' && traitsOf(object).takesSnapshot
 }
@@ -313,14 +320,18 @@ function excused(outcome: SwitchFailure): SwitchFailure {
   return { ...outcome, transient: true, cause: { ...cause, withOutput: `${wholeWords(cause)}.` } }
 }
 
-/** If the host fails to start twice, the newest uncommitted code in it has failed. This holds even if its health checks are off. */
+/**
+ * Handles a failed start of the host. After two failed starts, the newest uncommitted code in the host counts as failed, even if its health
+ * checks are off.
+ */
 function startFailed(turn: Turn, plan: HostPlan, outcome: SwitchFailure): void {
   const { cause } = outcome
   const { host, versions, running, config } = turn.state
   // A simulation object cannot keep a program from starting.
   const future = outcome.programFailed === true ? undefined : plan.future.at(-1)?.revision
   if (future === undefined) countHostCrash(turn, cause)
-  // A repair waits until the crash loop is certain, so a program's excused tries must not lengthen these pauses.
+  // Base the retry delay only on the counted crashes, and not on the ignored early attempts. A repair waits until the crash loop is
+  // confirmed, so longer delays would postpone it.
   if (outcome.programFailed === true && host.loopCrashes > 0)
     host.retryMonoMs = Math.min(host.retryMonoMs, turn.now.monoMs + backoffMs(config.timing, host.loopCrashes))
   const progress = versions.get(future ?? running)
@@ -345,12 +356,12 @@ function codeOf(state: PeerState, version: number): number {
   return state.lineage === undefined ? 0 : classAt(state.log, state.lineage, version).codeVersion
 }
 
-/** Marks the version as `failed`, or retries the upgrade after a pause if the machine was at fault. */
+/** Marks the version as `failed`, or retries the upgrade after a delay if the machine was at fault. */
 function upgradeFailed(turn: Turn, version: number, outcome: SwitchFailure): void {
   const { cause } = outcome
   const { timing } = turn.state.config
   const progress = progressOf(turn.state, version)
-  // Each attempt stops the service for a whole dump. So attempts become rare, and the rehearsal first checks the database again.
+  // Each attempt stops the service for a complete database dump. So use a long backoff, and let the rehearsal check the database again first.
   if (outcome.databaseFailed === true) {
     const retryMonoMs = turn.now.monoMs + backoffMs({ ...timing, retryMaxMs: 3_600_000 }, progress.attempt + 1)
     Object.assign(progress.rehearsal, { passed: undefined, cause, retryMonoMs })

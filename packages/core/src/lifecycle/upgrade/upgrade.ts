@@ -81,7 +81,7 @@ export function decideUpgrade(turn: Turn): void {
   beginUpgrade(turn, progress)
 }
 
-/** Begins an upgrade as soon as the machine has the resources, this peer has a slot in its groups, and its program is settled. */
+/** Begins an upgrade as soon as the machine has the resources, this peer has a slot in its groups, and its program has no work in progress. */
 function beginUpgrade(turn: Turn, progress: VersionProgress): void {
   const { state, now } = turn
   const { host } = state
@@ -111,14 +111,14 @@ export function maybeEvaluateSchedule(turn: Turn, progress: VersionProgress): vo
   const { state, now } = turn
   const upgrade = termsOf(state, progress)
   if (upgrade === undefined || progress.effect !== undefined) return
-  // A scheduling function is code of the version too.
+  // If the operator keeps the version's code out, do not evaluate the schedule, because a scheduling function is code of the version too.
   if (localStopOf(state, progress.version)?.keepsCodeOut === true) return
   const { schedule } = upgrade
   const overdueMs = overdueFromMs(state, schedule, progress.version)
   // Set no wake-up for a deadline that has passed. If something else still blocks the upgrade, the peer would wake up in a tight loop.
   if (now.wallMs < overdueMs) wakeAtWall(turn, overdueMs)
   wakeAtWall(turn, nextWindowMs(state, now))
-  // Stored announcements do not show that another peer has taken this peer's place.
+  // After a restart, wait for fresh announcements. The stored ones do not show whether another peer has taken this peer's position in a wave.
   if (hasWaves(schedule.strategy) && state.epoch > 1 && state.roster.size > 0 && awaitAnnouncements(turn)) return
   const last = progress.schedule
   if (last !== undefined && last.rosterRevision === state.rosterRevision && isEarly(last, now)) {
@@ -165,8 +165,8 @@ function isEarly(last: NonNullable<VersionProgress['schedule']>, now: Now): bool
 }
 
 /**
- * Stores the answer of the schedule. If the evaluation failed, the answer is "wait", with the failure as its reason. The peer then
- * evaluates the schedule again after a pause, which doubles with each failure (R15).
+ * Stores the decision of the schedule. If the evaluation failed, the decision is "wait", with the failure as its reason. The peer then
+ * evaluates the schedule again after a delay, which doubles with each failure (R15).
  */
 export function scheduleEvaluated(turn: Turn, progress: VersionProgress, outcome: ScheduleOutcome): void {
   const rosterRevision = progress.evaluating
@@ -221,8 +221,8 @@ export function scheduleEvaluated(turn: Turn, progress: VersionProgress, outcome
 }
 
 /**
- * Whether only the schedule's strategy delays this peer. Any other obstacle, such as a halt, probably also delays the peers ahead in the
- * queue. If those peers timed out meanwhile, all peers would upgrade at once when the obstacle is gone.
+ * Whether only the schedule's strategy delays this peer. Any other blocker, such as a halt, probably also delays the peers ahead in the
+ * queue. If those peers timed out meanwhile, all peers would upgrade at once when the blocker is gone.
  */
 function waitsOnlyForStrategy({ state, now }: Turn, progress: VersionProgress): boolean {
   if (progress.rehearsal.effect !== undefined) return false

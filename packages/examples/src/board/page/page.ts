@@ -61,19 +61,19 @@ function show(user: string | null, tasks: HTMLElement): void {
   find('login').hidden = user !== null
   find('app').hidden = find('log-out').hidden = user === null
   find('log-out').textContent = `Log out ${user ?? ''}`
-  // Each control has a lasting id, so the keyboard's focus survives an update.
+  // Restore the keyboard focus after rendering. This works because each control keeps its id across updates.
   const focused = document.activeElement?.id ?? ''
   find('tasks').replaceChildren(tasks)
   document.getElementById(focused)?.focus({ preventScroll: true })
 }
 
 function offerReload(reason: string): void {
-  // Each failed attempt to reconnect comes here, and must not take the focus from the link.
+  // This runs after each failed attempt to reconnect. Do not replace the same notice again, because its link would lose the focus.
   if (find('connection').textContent.startsWith(reason)) return
   find('connection').replaceChildren(`${reason} `, element('a', { href: '/' }, 'Open the current version'))
 }
 
-/** A form sends one call at a time, and keeps all text that it has not saved. */
+/** Handles a form's submissions, one call at a time. The form is cleared only if the call succeeds and the user has typed nothing since. */
 function onSubmit(id: string, send: (button: string | undefined) => Promise<unknown>): void {
   const form = find(id) as HTMLFormElement
   form.onsubmit = async event => {

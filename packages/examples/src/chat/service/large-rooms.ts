@@ -1,10 +1,13 @@
 import { defineClass, defineUpgrade, type ObjectContext } from '@instar/simulator-runtime'
 import { rooms } from './contracts.ts'
 
-/** Keys are sorted as text, so all of them have the same length. */
+/** Pads a message's index to a fixed length, because keys are sorted as text. */
 const keyOf = (index: number): string => String(index).padStart(12, '0')
 
-/** A migration of version 1. Each room is a sublevel with one entry for each message, and `Counts` has the size of each room. */
+/**
+ * Version 1 with a new storage layout, which needs a migration. Each room is a sublevel with one entry for each message, and `Counts` has
+ * the size of each room.
+ */
 class LargeRooms {
   readonly #ctx: ObjectContext
 

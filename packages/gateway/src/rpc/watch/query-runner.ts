@@ -13,20 +13,20 @@ import type { WatchRequest } from './subscription.js'
 export interface QueryRunnerInit extends Pick<RouterInit, 'routes' | 'host' | 'record'> {
   /** Returns the plan that the service runs, or has run last. */
   readonly plan?: () => Served['plan'] | undefined
-  /** Changes whenever the machine may have lost writes that were not synced. */
+  /** The machine's boot id. It changes whenever the machine may have lost writes that were not synced. */
   readonly bootId?: string
 }
 
 const rerunMs = 30_000
 const notYetRetryAfterMs = 200
 /**
- * After a switch, this many reruns of each method count for the version's health. More would swamp the calls of its users. The errors are
- * enough for a verdict, even if the peer has only idle pages.
+ * After a switch, this many reruns of each method count towards the version's health. More would outweigh the real calls of users. The
+ * number of errors is enough to fail the version, even if the only clients are idle pages.
  */
 const judgedRerunsMax = { success: 10, error: 20 }
 const never = new AbortController().signal
 
-/** Sends the runs of watched queries to the host. A first run counts as an ordinary call. A run after a reconnection is a rerun. */
+/** Runs watched queries in the host. A subscription's first run counts as an ordinary call. A run after a reconnection counts as a rerun. */
 export class QueryRunner {
   readonly #init: QueryRunnerInit
   readonly #bootMark: string
@@ -41,13 +41,13 @@ export class QueryRunner {
     return routeCall(header, this.#init.routes(), notYetRetryAfterMs)
   }
 
-  /** Returns the refusal if the caller may not call the query now. */
+  /** Returns an error if the caller may not call the query now. */
   checkAccess(request: WatchRequest): CallError | undefined {
     const token = request.authorize()
     return token === undefined || token instanceof CallError ? token : checkWatchScope(token, request.header)
   }
 
-  /** Lets the next reruns count for the health of the new code. */
+  /** Resets the counts after a switch, so that the next reruns count towards the health of the new code. */
   noteSwitch(): void {
     this.#judgedReruns.clear()
   }
@@ -58,7 +58,10 @@ export class QueryRunner {
     await Promise.allSettled([this.#init.host.call({ ...header, remainingMs: rerunMs }, encodeValue([]), never)])
   }
 
-  /** Never rejects. The error of a rerun has `retryAfterMs` if a rollback or an upgrade can end it. */
+  /**
+   * Runs a query once, and returns its result or its error. Never rejects. The error of a rerun has `retryAfterMs` if a rollback or an
+   * upgrade may resolve it.
+   */
   async run(number: number, request: WatchRequest, isRerun: boolean, signal: Cancellation): Promise<Run | CallError> {
     const before = this.route(request)
     const outcome =
@@ -100,7 +103,7 @@ export class QueryRunner {
       ? fromEnvelope(await host.call(header, toEnvelope('GET', headers, args), signal))[2]
       : await host.call(header, args, signal)
     const { history, ...run } = toWatchedRun(response)
-    // A power cut takes a state back that is not synced.
+    // A power cut can revert a state that is not synced to disk. So the id of such a state changes with each boot.
     const id = plan?.()?.durability === 'disk' ? history : history + this.#bootMark
     return { ...run, number, id, digest: id + hash('sha256', run.bytes, 'base64') }
   }
@@ -113,7 +116,7 @@ export class QueryRunner {
   }
 }
 
-/** Validates the response, because the author's code runs in the host. */
+/** Validates the host's response. It cannot be trusted, because the author's code runs in the host. */
 function toWatchedRun(response: Uint8Array): WatchedRun {
   const { bytes, history, headers, inputs } = decodeValue(response) as WatchedRun
   const areTexts = (list: unknown): boolean => Array.isArray(list) && list.every(each => typeof each === 'string')

@@ -1,12 +1,12 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 
-/** A round should take about this long, because commands wait behind its queries. */
+/** The target duration of one round of queries. It is short, because commands wait behind the round's queries. */
 const roundMs = 50
 const roundSizeMax = 64
 const restMsMax = 250
-/** After this time, a round stops waiting for runs that do not block the host. */
+/** After this time, the next round may start without waiting for slow runs, provided that they do not block the host. */
 const patienceMs = 200
-/** The number of such runs that a lane can leave behind. */
+/** The maximum number of slow runs that a lane leaves running. At this limit, it waits for each round to finish. */
 const slowRunsMax = 16
 
 /** A query that waits for its run. */
@@ -16,7 +16,7 @@ interface Queued {
 }
 
 interface RunQueueInit<T> {
-  /** Must not reject. */
+  /** Runs one query. Must not reject. */
   readonly run: (item: T) => Promise<void>
   /** Resolves when the host has responded to a trivial call. */
   readonly pingHost: () => Promise<void>
@@ -24,12 +24,12 @@ interface RunQueueInit<T> {
   readonly now: () => number
 }
 
-/** The waiting items of each account. The first account has the next turn. */
+/** The waiting items of one method, grouped by account. Accounts are served round-robin, and the first one is next. */
 type Lane<T> = Map<string, Set<T>>
 
 /**
- * Paces the runs of watched queries, so that they never starve commands. Runs go to the host in rounds, and each round is followed by a
- * rest of the same length. Each method has its own lane, in which the accounts take turns.
+ * Rate-limits the runs of watched queries, so that they never starve commands. Runs go to the host in batches, called rounds, and each
+ * round is followed by a delay of the same length. Each method has its own queue, called a lane, which serves the accounts round-robin.
  */
 export class RunQueue<T extends Queued> {
   readonly #init: RunQueueInit<T>
@@ -39,7 +39,7 @@ export class RunQueue<T extends Queued> {
     this.#init = init
   }
 
-  /** An item that already waits keeps its place. */
+  /** Queues an item. An item that is already queued keeps its position. */
   add(item: T): void {
     const { method, account } = item
     const lane = this.#lanes.get(method) ?? new Map<string, Set<T>>()
@@ -58,7 +58,7 @@ export class RunQueue<T extends Queued> {
     const { run, now } = this.#init
     let runningCount = 0
     this.#lanes.set(method, lane)
-    // Let the caller add the other items of the same write or request.
+    // Yield once, so that the caller can first add the other items of the same write or request.
     await Promise.resolve()
     for (let size = 1; lane.size > 0;) {
       const begunMs = now()
@@ -74,7 +74,10 @@ export class RunQueue<T extends Queued> {
     this.#lanes.delete(method)
   }
 
-  /** A query that waits for another service must not delay the rest of its lane. */
+  /**
+   * Waits for a round, but stops waiting after a timeout if the host responds to a ping. A query that waits for another service must not
+   * delay the rest of its lane.
+   */
   async #awaitWhileBusy(round: Promise<unknown>): Promise<void> {
     let timer: NodeJS.Timeout | undefined
     const idle = new Promise(resolve => (timer = setTimeout(() => resolve(this.#init.pingHost()), patienceMs)))
@@ -85,7 +88,7 @@ export class RunQueue<T extends Queued> {
 
 function takeTurns<T>(lane: Lane<T>, count: number): T[] {
   const taken: T[] = []
-  // The loop also visits the accounts that it moves to the end.
+  // An account with more items is moved to the end of the map, where this loop visits it again.
   for (const [account, items] of lane) {
     const item = items.values().next().value as T
     items.delete(item)

@@ -6,27 +6,27 @@ import type { Delivery, Subscription, WatchRequest, WatchResult } from './subscr
 
 /** A finished run of a watched query. */
 export interface Run extends WatchResult, Pick<WatchedRun, 'headers' | 'inputs'> {
-  /** A later run has a higher number, and has seen a state that is at least as new. */
+  /** The run's sequence number. A later run has a higher number, and has seen a state that is at least as new. */
   readonly number: number
-  /** Equal for equal values of the same history. */
+  /** A hash of the result's value and history id. Runs with the same digest have the same result. */
   readonly digest: string
 }
 
-/** What the subscribers of a peer share. */
+/** The quotas and callbacks that all subscribers of a peer share. */
 export interface SubscriberInit {
   readonly count: Quota
   readonly memory: Quota
-  /** Returns the refusal if the caller may not call the query now. */
+  /** Returns an error if the caller may not call the query now. */
   readonly checkAccess: (request: WatchRequest) => CallError | undefined
   readonly onEnd: (subscriber: Subscriber) => void
 }
 
-/** One caller's end of a subscription: its newest delivery, its access and its share of the limits. */
+/** The server-side state of one subscription: its newest delivery, its access check and its share of the quotas. */
 export class Subscriber implements Subscription {
   readonly request: WatchRequest
-  /** Equal for the same version, method and arguments. */
+  /** A key that is equal for subscribers with the same version, method and arguments. */
   readonly query: string
-  /** The sharing key of a subscriber that shares no run. */
+  /** A unique sharing key, which is used if this subscriber cannot share runs with others. */
   readonly ownKey = randomUUID()
   readonly #init: SubscriberInit
   readonly #onReady: () => void
@@ -39,10 +39,10 @@ export class Subscriber implements Subscription {
   #isEnded = false
   #isClosed = false
 
-  /** @param firstRun the number of the next run. An earlier run may lack the caller's own last write. */
+  /** @param firstRun the number of the next run. Results of earlier runs are ignored, because they may lack the caller's own last write. */
   constructor(request: WatchRequest, onReady: () => void, firstRun: number, init: SubscriberInit) {
     const { version, chainId, className, method } = request.header
-    // The arguments can be a part of a much larger buffer.
+    // Copy the arguments, because they can be a view that keeps a much larger buffer alive.
     this.request = { ...request, args: new Uint8Array(request.args) }
     this.#init = init
     this.#firstRun = firstRun
@@ -59,14 +59,17 @@ export class Subscriber implements Subscription {
     return this.#isEnded
   }
 
-  /** Takes the subscription's share of the limits. Returns the refusal if it exceeds one, or if the caller has no access. */
+  /** Charges the subscription to the quotas. Returns an error if it exceeds a quota, or if the caller has no access. */
   reserve(): CallError | undefined {
     const { count, checkAccess } = this.#init
     count.add(this.request.account, 1)
     return checkAccess(this.request) ?? count.refusal(this.request.account) ?? this.#hold(0)
   }
 
-  /** Returns a key that is equal for the subscribers that this run could not distinguish. */
+  /**
+   * Returns a key made of the query and the inputs that this run has read, such as headers. Subscribers with the same key can share the
+   * run's result.
+   */
   toSharingKey({ headers, inputs }: Run): string {
     if (inputs.includes('random')) return this.ownKey
     const { caller, headers: list = [] } = this.request
@@ -88,7 +91,7 @@ export class Subscriber implements Subscription {
   fail(error: CallError): void {
     if (this.#isEnded) return
     this.#end()
-    // The request stays in memory until the caller takes the error, so it still counts.
+    // The request stays in memory until the caller takes the error, so it still counts towards the memory quota.
     this.#hold(0)
     this.#setNext(error)
   }
@@ -126,7 +129,10 @@ export class Subscriber implements Subscription {
     if (!isNotified) this.#onReady()
   }
 
-  /** Counts a result until the next one, because it can stay in the send buffer for that long. */
+  /**
+   * Charges the arguments and the newest result to the memory quota. A result is charged until the next one arrives, because it can stay in
+   * the send buffer that long.
+   */
   #hold(resultBytes: number): CallError | undefined {
     const { account, args } = this.request
     const bytes = args.byteLength + resultBytes

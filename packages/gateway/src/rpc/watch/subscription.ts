@@ -2,26 +2,27 @@ import type { CallError, Token } from '@instar/core'
 import type { CallHeader } from '@instar/rpc'
 
 /**
- * Subscribes to a query. All protocols use this function. It never throws: a refusal is the first delivery.
+ * Subscribes to a query. All protocols use this function. It never throws: if the subscription is rejected, the error is its first
+ * delivery.
  *
  * @param onReady runs when `take` has a delivery, and never before `subscribe` has returned. It does not run again until that `take`.
  */
 export type Subscribe = (request: WatchRequest, onReady: () => void) => Subscription
 
-/** A query and its caller. */
+/** A request to subscribe to a query, with the identity of its caller. */
 export interface WatchRequest {
   readonly caller: string
-  /** The name under which the limits count the subscription. */
+  /** The key under which quotas count the subscription. */
   readonly account: string
-  /** `remainingMs` is the deadline of the first run. */
+  /** The header of the query's call. Its `remainingMs` is the deadline of the first run only. */
   readonly header: Pick<CallHeader, 'version' | 'chainId' | 'className' | 'method' | 'remainingMs'>
   /** The array of arguments, encoded by `encodeValue`. */
   readonly args: Uint8Array
   /** The headers of an HTTP caller, as alternating names and values. */
   readonly headers?: readonly string[] | undefined
   /**
-   * Returns the caller's token as it is now, or the refusal of a caller that is no longer admitted. It runs before each delivery and once
-   * a second, so it must be fast.
+   * Returns the caller's current token, or an error if the caller is no longer admitted. It runs before each delivery and once a second, so
+   * it must be fast.
    */
   readonly authorize: () => Token | CallError | undefined
   /** The `id` of the last result that the caller has got from an earlier subscription. */
@@ -30,7 +31,7 @@ export interface WatchRequest {
 
 /** An open subscription. It keeps only its newest result, so a slow subscriber needs no queue. */
 export interface Subscription {
-  /** Returns the newest delivery, once. Call it only when the caller can receive more. An error is the last delivery. */
+  /** Removes and returns the newest delivery. Call it only when the caller can receive more. An error is the last delivery. */
   take(): Delivery | CallError | undefined
   /** Ends the subscription. Idempotent. */
   close(): void
@@ -40,13 +41,16 @@ export interface Subscription {
 export interface Delivery {
   /** Subscribers that share a rerun get the same object, so a protocol can cache its encoding in a `WeakMap`. */
   readonly result: WatchResult
-  /** Whether the state has gone back since this subscriber's previous result. */
+  /** Whether the state has reverted to an earlier one, as in a rollback, since this subscriber's previous result. */
   readonly isReset: boolean
 }
 
 /** The result of one run of a watched query. */
 export interface WatchResult {
-  /** Names the history of the state, in at most 64 URL-safe characters. It changes when the state goes back. */
+  /**
+   * Identifies the history of the state, in at most 64 URL-safe characters. It changes when the state reverts to an earlier one, as in a
+   * rollback.
+   */
   readonly id: string
   /** The value, encoded by `encodeValue`. */
   readonly bytes: Uint8Array

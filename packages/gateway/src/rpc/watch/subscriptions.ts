@@ -1,8 +1,9 @@
-// Keeps the subscriptions of a peer. They live here, and not in the host, so they outlast each upgrade, rollback and crash of the service.
+// Manages the subscriptions of a peer. They live in the peer process, and not in the host, so they survive each upgrade, rollback and crash
+// of the service.
 //
-// A query runs once for a *group* of subscribers, with the request of the group's first member. The run shows which headers the query reads,
-// and whether it reads the caller. Before any delivery, the members that the query could distinguish move to other groups. New
-// subscribers of one query begin as one group. A group runs again when the host reports that its result is stale.
+// A query runs once for a *group* of subscribers, with the request of the group's first member. The run shows which headers the query
+// reads, and whether it reads the caller. Before any delivery, members that differ in these inputs move to other groups. New subscribers of
+// one query begin as one group. A group's query runs again when the host reports that its result is stale.
 
 import { backoffMs, CallError, defined, isRetryable } from '@instar/core'
 import { Quota } from '../../access/quota.js'
@@ -12,7 +13,7 @@ import { Subscriber, type Run, type SubscriberInit } from './subscriber.js'
 import type { Subscribe } from './subscription.js'
 
 export interface SubscriptionsInit extends QueryRunnerInit {
-  /** Lets the host forget what these runs have read. */
+  /** Tells the host to stop tracking the keys that these runs have read. */
   readonly forgetRuns?: (numbers: readonly number[]) => void
   readonly watchLimits?: Partial<typeof defaultWatchLimits>
   /** Returns monotonic milliseconds. */
@@ -27,7 +28,10 @@ const defaultWatchLimits = {
 }
 
 const tickMs = 1000
-/** Each tick reruns this many queries that read the time, or as many as give each of them a turn within `timedTicksMax`. */
+/**
+ * Each tick reruns up to this many of the queries that read the time. It reruns more if that is needed to reach each of them within
+ * `timedTicksMax` ticks.
+ */
 const timedRerunsMin = 50
 const timedTicksMax = 30
 const backoff = { retryMinMs: 100, retryMaxMs: 2000 }
@@ -100,7 +104,7 @@ export class Subscriptions {
     return { open: this.#bySubscriber.size, runs: this.#runCount }
   }
 
-  /** Takes the host's report of stale runs. A switch makes `all` stale. */
+  /** Reruns the queries whose runs the host has reported as stale. After a switch, the argument is `all`. */
   invalidate(numbers: readonly number[] | 'all'): void {
     if (numbers === 'all') {
       this.#runner.noteSwitch()
@@ -109,13 +113,13 @@ export class Subscriptions {
     }
     for (const number of numbers) {
       const group = this.#byRun.get(number)
-      // The host has forgotten the run already.
+      // The host has already stopped tracking this run, so it need not be told to.
       this.#byRun.delete(number)
       if (group !== undefined) this.#rerun(group)
     }
   }
 
-  /** Ends all subscriptions with an error after which clients reconnect. */
+  /** Ends all subscriptions with a retryable error, so that clients reconnect. */
   stop(): void {
     const error = new CallError('Upgrading', { message: 'the peer is stopping', retryAfterMs: 1000 })
     for (const subscriber of this.#bySubscriber.keys()) subscriber.fail(error)
@@ -123,7 +127,7 @@ export class Subscriptions {
 
   #rerun(group: Group): void {
     this.#expire(group)
-    // A run that is under way sees that it is no longer current.
+    // Do not queue a group whose run is in flight. When that run ends, it detects that it is stale, and reruns.
     if (group.running === undefined && group.members.size > 0) this.#queue.add(group)
   }
 
@@ -156,7 +160,7 @@ export class Subscriptions {
     for (const member of group.members) member.offer(run)
   }
 
-  /** Moves each member to the group that fits the reads of this run. Only those that look like `first` get its result. */
+  /** Regroups the members by the inputs that this run has read. Only members with the same inputs as `first` get the run's result. */
   #divide(old: Group, first: Subscriber, run: Run, isStale: boolean): void {
     const key = first.toSharingKey(run)
     const isNew = !this.#groups.has(key)
@@ -169,13 +173,16 @@ export class Subscriptions {
       this.#setCurrent(alike, run.number)
       return this.#deliver(alike, run, isStale)
     }
-    // The group keeps no result, so members that may have missed a newer one need another run.
+    // A group does not cache its result. So if the moved members may have missed a newer result, the query must run again.
     const { number, digest } = alike.delivered ?? run
     if (isStale || (number > run.number && digest !== run.digest)) this.#rerun(alike)
     for (const { member, group } of moved) if (group === alike) member.offer(run)
   }
 
-  /** An error does not show what the query has read, so it may concern only `first`, and may quote its request. */
+  /**
+   * Handles a failed run. An error does not show which inputs the query has read. So it may apply only to `first`, and may quote that
+   * subscriber's request.
+   */
   #handleError(group: Group, first: Subscriber, error: CallError): void {
     this.#expire(group)
     if (first.hasResult && isTransient(error) && group.failures < retriesMax) {
@@ -200,7 +207,7 @@ export class Subscriptions {
       if (group.method === method && group.current === undefined) subscriber.fail(error)
   }
 
-  /** Notices what changes without a write: access, routes and the time. */
+  /** Polls for changes that no write triggers: lost access, changed routes and the passing of time. */
   #tick(): void {
     for (const subscriber of this.#bySubscriber.keys()) {
       const refusal = this.#runner.checkAccess(subscriber.request)
@@ -251,7 +258,7 @@ export class Subscriptions {
     this.#byRun.set(number, group)
   }
 
-  /** Stops waiting for a reason to rerun. */
+  /** Marks the group's result as no longer current, and cancels all triggers of a rerun: the retry timer, the tick and the host's tracking. */
   #expire(group: Group): void {
     const { current, retry } = group
     group.current = undefined
@@ -265,10 +272,14 @@ export class Subscriptions {
   }
 }
 
-/** Whether a subscription waits for the end of an error. `UnknownVersion` comes from a host that has dropped a version before its route. */
+/**
+ * Whether a subscription retries after an error, instead of passing it to the client. `UnknownVersion` is transient, because a host can
+ * drop a version before the routing table is updated.
+ */
 function isTransient({ code, detail }: CallError): boolean {
   if (code === 'MethodBanned' || code === 'Failed') return false
-  // A version that is rolled back may never return. Clients retry after `NotYet`, and can show that their result is stale.
+  // Pass `NotYet` to the client, because a version that was rolled back may never return. Clients retry by themselves, and can show that
+  // their result is stale.
   if (code === 'NotYet') return false
   return (
     isRetryable(code) || code === 'DeadlineExceeded' || code === 'UnknownVersion' || detail.retryAfterMs !== undefined

@@ -46,7 +46,7 @@ export function createSubscriptions(init: Pick<SubscriptionsInit, 'host'> & Part
       args: encodeValue(args),
       ...rest
     }
-    /** Has each value, `{ reset: value }` for a reset, and the code of an error. */
+    /** All deliveries so far, in order: the plain value for a result, `{ reset: value }` for a reset, and the code for an error. */
     const seen: unknown[] = []
     let changed = Promise.withResolvers<undefined>()
     let readCount = 0

@@ -6,18 +6,18 @@ import { authorModule, guestSource } from './guest.js'
 // Runs scheduling functions in QuickJS, a JavaScript engine in WebAssembly (R15). It loads `@instar/scheduler` once and takes a snapshot of
 // the engine's memory. Each run begins with a copy of that snapshot, so a function keeps nothing from one run to the next.
 
-/** One run of an author's module. */
+/** A request to run an author's scheduling function once in the sandbox. */
 export interface Run {
   readonly code: string
   /** The wall-clock time that the scheduling function sees. It does not advance during the run. */
   readonly nowMs: number
-  /** `ScheduleInputs` as JSON. If omitted, the module is loaded without calling its function, and the answer is empty. */
+  /** `ScheduleInputs` as JSON. If omitted, the module is loaded without calling its function, and the result is empty. */
   readonly inputs?: string
-  /** Multiplies the limits of the run. */
+  /** The factor by which the run's limits of memory, steps and time are multiplied. */
   readonly scale: number
 }
 
-/** The unchecked answer of the function as JSON, or why there is no answer. */
+/** The unvalidated return value of the scheduling function as JSON, or the reason why the run failed. */
 export type RunResult = { readonly answer: string } | { readonly failure: string }
 
 /** TypeScript declares this global only together with the DOM. */

@@ -8,7 +8,7 @@ import type { Run, RunResult } from './quickjs.js'
 /** How long an idle thread is kept. This exceeds the longest retry delay, so retries of a failing function reuse the thread. */
 const idleMs = 10 * 60_000
 const startTimeoutMs = 60_000
-/** A function gets its limits of memory, steps and time once for each so many peers, because its inputs grow with the network. */
+/** A function's limits of memory, steps and time grow by their base value for every 5,000 peers, because its inputs grow with the network. */
 const peersPerScale = 5000
 
 /**

@@ -1,4 +1,4 @@
-// The sandbox's worker thread. It sends a ready message, and then answers each `Run` with a `RunResult`.
+// The sandbox's worker thread. It sends a ready message, and then responds to each `Run` with a `RunResult`.
 
 import { parentPort } from 'node:worker_threads'
 import { startQuickJs, type Run } from './quickjs.js'

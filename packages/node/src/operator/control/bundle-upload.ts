@@ -72,7 +72,7 @@ export class BundleUpload {
   }
 }
 
-/** Writes these chunks while their bytes arrive. Keeps at most one chunk in memory. */
+/** Writes the incoming bytes into the upload, as the chunks that `refs` lists. Keeps at most one chunk in memory. */
 async function writeChunks(
   upload: PartialBundle,
   refs: readonly ChunkRef[],

@@ -43,7 +43,10 @@ export class GarbageCollection {
     this.#init = init
   }
 
-  /** @throws InstarError BadInput if a cleanup is not possible now; Stopped if `signal` aborts (the cleanup itself continues) */
+  /**
+   * Removes unused bundles, states and files now, and reports what was removed and what stays. With `dryRun`, it only reports.
+   * @throws InstarError BadInput if a cleanup is not possible now; Stopped if `signal` aborts (the cleanup itself continues)
+   */
   async collect({ dryRun }: { readonly dryRun: boolean }, signal: AbortSignal): Promise<GarbageReport> {
     const { state, wallMs, monoMs, cleaner, input } = this.#init
     const obstacle = whyNotCleaned(state())

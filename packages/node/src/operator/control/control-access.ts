@@ -26,7 +26,8 @@ const headerName = 'Authorization: '
  */
 export async function readControlAccess(dataDirectory: string): Promise<ControlAccess> {
   const path = join(dataDirectory, secretName)
-  // With a link, the peer's user could make root's command send it the content of any file.
+  // Do not follow symbolic links. Otherwise the peer's user could link to any file, and a command that root runs would send that file's
+  // content to the peer.
   const flag = constants.O_RDONLY | constants.O_NOFOLLOW
   const header = await readFile(path, { encoding: 'utf8', flag }).catch((thrown: unknown) => {
     if (errorCodeOf(thrown) !== 'ELOOP') throw thrown
@@ -53,12 +54,13 @@ export async function removeAuthorization(dataDirectory: string): Promise<void> 
   await rm(join(dataDirectory, secretName), { force: true })
 }
 
-/** The header in which a command and a peer name their releases of Instar. */
+/** The HTTP header in which the `instar` command and the peer each send their release of Instar. */
 export const releaseHeader = 'instar-release'
 
 /**
- * Returns the error for a command and a peer that may misunderstand each other. The installed command stays while its peer updates itself
- * again and again, so a peer answers every older command from 0.2.0 on. Every release can stop a peer of any other (§16).
+ * Returns an error if the `instar` command and the peer belong to incompatible releases of Instar. A peer updates itself while the
+ * installed command stays the same, so a peer accepts every older command from 0.2.0 on. The request to stop a peer works between any two
+ * releases (§16).
  */
 export function releaseMismatch(path: string, command: string, peer: string): InstarError | undefined {
   const isPromised = [command, peer].every(each => canRun('>=0.2.0', each)) && !skipsSeries(command, peer)

@@ -83,9 +83,12 @@ export function createControlApp(init: ControlAppInit, { streams, untilEnded }: 
   return app
 }
 
-/** Discards the rest of the body first. Fastify closes the connection after this answer, so the sender would get only a broken pipe. */
+/**
+ * Returns the error response for a body that is too large, after discarding the rest of that body. Fastify closes the connection after the
+ * response, so a client that is still sending would get only a broken pipe.
+ */
 async function refuseLargeBody({ raw }: FastifyRequest): Promise<ErrorAnswer> {
-  // If the sender has disconnected, it needs no answer.
+  // Ignore errors here: a client that has disconnected needs no response.
   await finished(raw.resume()).catch(() => undefined)
   const message = `The request is too large: its body can have at most ${bodyBytesMax} bytes, and the arguments of a call at most ${messageBytesMax}.`
   return answer(413, 'BadInput', message)

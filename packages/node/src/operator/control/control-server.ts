@@ -9,7 +9,7 @@ import { prepareControlSocket, removeControlSocket } from './control-socket.js'
 import type { EventStream } from './event-stream.js'
 import { guardRequests } from './guard-requests.js'
 
-/** When the server stops, it waits this long for unfinished answers. */
+/** When the server stops, it waits this long for unfinished responses. */
 const flushMs = 1000
 
 export interface ControlServerInit extends ControlAppInit {
@@ -50,8 +50,8 @@ export class ControlServer {
   }
 
   /**
-   * Resolves when the server accepts requests. They wait for `ready`, and fail with its error.
-   *
+   * Starts the server, and resolves when it accepts requests. Each request waits for the promise `ready`, and fails if that promise
+   * rejects.
    * @throws InstarError `SocketInUse`, `DiskFull`
    */
   async start(ready?: Promise<void>): Promise<void> {

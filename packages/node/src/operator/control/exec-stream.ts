@@ -1,4 +1,5 @@
-// The route of `instar exec`. Both bodies are lines of JSON, and flow at the same time. The first line of the request is the command.
+// The route of `instar exec`. The request body and the response body are both JSON lines, and are streamed at the same time. The first line
+// of the request names the command to run.
 
 import { once } from 'node:events'
 import { createInterface } from 'node:readline'
@@ -18,7 +19,7 @@ const requestSchema = z.object({
 })
 const inputSchema = z.object({ stdin: z.string().optional(), terminal: size.optional() })
 
-/** One line of the answer. The output is in base64, and the last line has the exit code. */
+/** One JSON line of the response to `instar exec`. The output is in base64, and the last line has the exit code. */
 export interface ExecOutput {
   readonly stdout?: string
   readonly stderr?: string
@@ -26,7 +27,7 @@ export interface ExecOutput {
   readonly message?: string
 }
 
-/** Starts the command of a request, and returns the body of the answer. A slow reader slows its writer, in both directions. */
+/** Starts the command that an `instar exec` request names, and returns the response body as a stream. Both directions have backpressure. */
 export async function streamExec(control: PeerControl, body: Readable, signal: AbortSignal): Promise<Readable> {
   const lines = createInterface({ input: body })
     .on('error', () => undefined)
@@ -42,16 +43,17 @@ export async function streamExec(control: PeerControl, body: Readable, signal: A
       if (stdin !== undefined) yield Buffer.from(stdin, 'base64')
     }
   }
-  // A command need not read its input.
+  // Ignore write errors, because the command may exit without reading its input.
   if (streams.stdin) pipeline(input, streams.stdin).catch(() => undefined)
   const answer = new PassThrough()
   // The first line says that the command has started.
   answer.write('{}\n')
-  // While unread input blocks the connection, only a write shows that the caller has left.
+  // Send a heartbeat every second. While unread input blocks the connection, only a write can detect that the client has disconnected.
   const beat = setInterval(() => answer.writableLength > 0 || answer.write('{}\n'), 1000)
   void exited.then(async () => {
     clearInterval(beat)
-    // A child in the background can keep the output open. So the output ends when the caller has kept up for two seconds.
+    // A background child of the command can keep the output open forever. So close the output after two seconds in which the client had no
+    // unread data.
     for (let seconds = 0; seconds < 2 && !signal.aborted; seconds += Number(answer.writableLength === 0))
       await delay(1000, undefined, { ref: false })
     for (const each of [streams.stdout, streams.stderr]) each?.destroy()

@@ -13,7 +13,7 @@ const unauthorizedMax = 64
  *
  * - Requests without the secret. Any process of the same user can open the socket, including a host process that runs an author's code.
  * - Requests from web pages of other sites. These are refused even with the secret, because a proxy may have added the secret.
- * - Requests from the `instar` command of a release that this one does not talk to.
+ * - Requests from an `instar` command whose release is incompatible with this peer's.
  */
 export function guardRequests(app: FastifyInstance, authorization: string): void {
   const unauthorized = boundConnections(app.server, unauthorizedMax)
@@ -44,7 +44,7 @@ export function guardRequests(app: FastifyInstance, authorization: string): void
   })
 }
 
-/** Returns the release of the `instar` command that has sent a request. Other clients count as this release. */
+/** Returns the release of the `instar` command that has sent a request. For other clients, such as curl, it returns this peer's own release. */
 export function releaseOf({ headers }: IncomingMessage): string {
   return String(headers[releaseHeader] ?? instarVersion)
 }

@@ -7,7 +7,10 @@ import { pino, type Logger } from 'pino'
 /** When the log is larger than this, it is renamed to `log.1`. An older `log.1` is deleted. */
 const bytesMaxDefault = 32 * 1024 * 1024
 
-/** Opens the log of a peer, which consists of JSON lines. A restart continues the same file. `onLine` gets each line too. */
+/**
+ * Opens the log of a peer, which consists of JSON lines. After a restart, the peer appends to the same file. Each line is also passed to
+ * `onLine`.
+ */
 export function openLog(path: string, bytesMax = bytesMaxDefault, onLine?: (line: string) => void): Logger {
   const file = new LogFile(path, bytesMax)
   const write = (line: string): void => {
@@ -69,17 +72,16 @@ const tailBytesMax = 1024 * 1024
 /** Selects lines of the log. */
 export interface LogQuery {
   readonly lines: number
-  /** The `next` of an earlier answer. */
+  /** The cursor `next` from an earlier response. Only lines after it are returned. */
   readonly after?: string | undefined
-  /** A time in ISO 8601, in UTC. */
+  /** Only lines from this time on are returned. The time is in ISO 8601, in UTC. */
   readonly since?: string | undefined
   readonly process?: string | undefined
 }
 
 /**
- * Returns the last lines of a log, oldest first, and the place at which the log goes on. A missing log has no lines.
- *
- * @param isMain whether `process` is the main process. Output that names no process then counts too
+ * Returns the last lines of a log, oldest first, and the cursor `next` for fetching later lines. A missing log has no lines.
+ * @param isMain whether `process` is the main process. If so, output lines without a process name match too
  */
 export async function tailOf(
   path: string,

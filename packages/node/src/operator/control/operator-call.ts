@@ -45,7 +45,7 @@ export async function* watchForOperator(
     yield { result: JSON.parse(toJsonText(value)) as Json, ...event, peer, class: className, version }
 }
 
-/** Asks a peer for the contract (the methods) of a version. @throws CallError, InstarError BadInput */
+/** Requests the contract (the methods) of a version from a peer. @throws CallError, InstarError BadInput */
 export async function describeForOperator(
   init: OperatorCallInit,
   request: ContractRequest,

@@ -147,7 +147,7 @@ export class PeerController {
     return rollOutOf({ state: engine.state, now: readNow(), status, history }, version, peersMax)
   }
 
-  /** Returns what this peer has seen of a roll-out, with the steps of the given peers. */
+  /** Returns the recorded history of a version's roll-out, with the timeline of each of the given peers. */
   history(version: number, peers: readonly string[]): RollOutHistory {
     return this.#init.history.of(version, peers)
   }
@@ -191,9 +191,9 @@ export class PeerController {
   }
 
   /**
-   * Ends an operator's hold, and retries the named version if it has failed here. For all versions, it also chooses this copy of the peer.
-   *
-   * @throws InstarError `BadInput` if it would end no hold, and the version stays stopped or is committed
+   * Ends an operator's hold, and retries the named version if it has failed here. If this peer was duplicated, the target `all` also
+   * chooses this copy as the one that accepts commands.
+   * @throws InstarError `BadInput` if there is no hold to end, and the version stays stopped or is committed
    */
   async resume(target: HoldTarget): Promise<void> {
     const { engine, announcements } = this.#init
@@ -230,7 +230,7 @@ export class PeerController {
     return this.#serviceConfig.change(change)
   }
 
-  /** A program without translators has no timers and no outbox. */
+  /** Whether the service runs without a host process. That is the case for a program without translators, which has no timers and no outbox. */
   #needsNoHost(): boolean {
     return this.#init.driver.serving && !this.#init.host.serving
   }
@@ -289,7 +289,7 @@ export class PeerController {
     await operate(this.#init.engine, 'rollBack', version)
   }
 
-  /** Stops serving a version and all older ones for good. @throws InstarError `BadInput` if the peer runs it or can roll back to it */
+  /** Stops serving a version and all older ones permanently. @throws InstarError `BadInput` if the peer runs it or can roll back to it */
   retire(version: number, isDryRun = false): Promise<void> {
     return retireVersion(this.#init.engine, version, isDryRun)
   }
@@ -394,14 +394,14 @@ export class PeerController {
     return this.#upload.putFiles(id, bytes)
   }
 
-  /** Makes the deltas from `base` to a bundle, if this peer has both. Returns their size in bytes. */
+  /** Computes the deltas from the bundle `base` to the bundle `id`, if this peer has both. Returns their size in bytes. */
   makeDeltas(id: string, base: string, signal: AbortSignal): Promise<number> {
     return this.#init.bundles.makeDeltas(id, base, signal)
   }
 
   /**
-   * Asks the connected members how much of a bundle they have, until one has all. `keeper` also downloads it. If that is this peer, the
-   * result has only this peer's copy.
+   * Queries the connected members for how much of a bundle they have, and returns as soon as one has all of it. The peer named by `keeper`
+   * also downloads the bundle. If `keeper` is this peer, the result lists only this peer's copy.
    */
   async copies(id: string, keeper: string | undefined): Promise<BundleCopy[]> {
     const { overlay, exchange } = this.#init
@@ -418,7 +418,7 @@ export class PeerController {
     return copies
   }
 
-  /** Returns the text to show for each known peer, by its id. */
+  /** Returns the display name of each known peer, by peer id. */
   names(): Record<string, string> {
     return this.#names.list(this.#init.engine.state, readNow(), this.#init.details)
   }
@@ -445,7 +445,8 @@ export class PeerController {
 
   metrics(): Promise<string> {
     const knowledge = this.#knowledge()
-    // The failures of other members must raise no alert at an ordinary member. Its own failure is among its problems.
+    // In a private network, failures at other members must not raise an alert at an ordinary member. A failure at this peer still appears
+    // in its list of problems.
     const paused = this.#init.credentials.mindsOnlyItself() ? [] : pausedVersions(knowledge)
     return this.#init.metrics.text({ ...knowledge.status, pausedVersions: paused })
   }
@@ -460,21 +461,21 @@ export class PeerController {
     return this.#serviceConfig.restart(process)
   }
 
-  /** Runs a command in the program. Upgrades wait for it from now on. */
+  /** Runs an operator's command in the program's environment (`instar exec`). Upgrades wait until the command has exited. */
   exec(request: ExecRequest, signal: AbortSignal): Promise<Exec> {
     const { programs, engine, log } = this.#init
     const count = (step: number): void => {
       if (!this.#init.signal.aborted) engine.input({ fact: 'exec', isRunning: (this.#execsCount += step) > 0 })
     }
     count(1)
-    // The arguments can contain secrets.
+    // Log only the name of the command, because its arguments can contain secrets.
     log.info({ process: request.process, command: request.command[0] }, 'the operator runs a command')
     const starting = programs.exec(request, signal)
     void Promise.allSettled([starting.then(each => each.exited)]).then(() => count(-1))
     return starting
   }
 
-  /** Begins the peer's shutdown. Must return before connections are closed, so that the caller gets an answer. */
+  /** Begins the peer's shutdown. Must return before connections are closed, so that the caller gets a response. */
   stop(): void {
     this.#init.events.emit('stopRequested')
   }

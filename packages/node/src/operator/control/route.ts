@@ -23,12 +23,12 @@ interface RouteInput<Params, Query, Body> {
   readonly params: Params
   readonly query: Query
   readonly body: Body
-  /** The release of the `instar` command that asks. Other clients count as this release. */
+  /** The release of the `instar` command that has sent the request. For other clients, such as curl, it is this peer's own release. */
   readonly release: string
   readonly signal: AbortSignal
 }
 
-/** An answer is only serialized, so its lists may be read-only. */
+/** A response type whose arrays may be read-only. That is safe, because the server only serializes the response. */
 type Answered<Answer> = {
   readonly [Field in keyof Answer]: Answer[Field] extends Array<infer Each> ? readonly Each[] : Answer[Field]
 }
@@ -45,7 +45,7 @@ interface TypedRoute<
   readonly query?: Query
   readonly body?: Body
   readonly answer: Answer
-  /** A `Buffer` is an answer that is already encoded as JSON. */
+  /** Handles a request. It may return a `Buffer` with a response that is already encoded as JSON. */
   readonly handle: (
     control: PeerControl,
     input: RouteInput<z.output<Params>, z.output<Query>, BodyOf<Body>>

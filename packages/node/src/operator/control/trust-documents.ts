@@ -20,7 +20,8 @@ export async function submitAll(
   trust: Pick<TrustService, 'submitTogether' | 'awaitsCommit'>,
   { documents, descriptor }: Submission
 ): Promise<readonly DocumentVerdict[]> {
-  // The other documents would publish a version whose descriptor no peer has.
+  // This peer cannot accept the descriptor yet, so reject the whole submission. Otherwise the other documents would publish a version whose
+  // descriptor no peer has.
   if (descriptor !== undefined && trust.awaitsCommit(descriptor))
     throw new InstarError(
       'OtherRelease',
@@ -35,7 +36,10 @@ export async function submitAll(
   })
 }
 
-/** Converts a verdict for the control API. An accepted document is named by its content, and a refused one by `refused`. */
+/**
+ * Converts a verdict to the format of the control API. `accepted` builds the name of an accepted document from its content, and `refused`
+ * is the name for any other document.
+ */
 export function toDocumentVerdict<T>(
   verdict: Verdict<T>,
   accepted: (value: T) => string,

@@ -4,8 +4,8 @@ import type { WatchedResult } from '../schema/control-types.js'
 import { toErrorAnswer } from './error-answer.js'
 
 /**
- * Sends the results of a watched query as server-sent events. An error is the last event. It takes the next result only when the client
- * can receive it.
+ * Sends the results of a watched query as server-sent events. An error is sent as the last event. The next result is pulled only when the
+ * client can receive it (backpressure).
  *
  * @param signal aborts when the client disconnects
  */

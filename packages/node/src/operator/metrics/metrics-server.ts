@@ -6,7 +6,7 @@ import { boundConnections, crossSiteReason } from '@instar/gateway'
 import { isLoopback, listenAt, type ListenAddress } from '@instar/gateway/control'
 import type { Logger } from 'pino'
 
-/** The text format of Prometheus. */
+/** The HTTP content type of Prometheus's text format. */
 export const metricsType = 'text/plain; version=0.0.4; charset=utf-8'
 
 const connectionsMax = 64
@@ -14,13 +14,14 @@ const connectionsMax = 64
 export interface MetricsServerInit {
   readonly address: ListenAddress
   readonly metrics: () => Promise<string>
-  /** Whether a caller from another machine may read with this bearer token, which may be empty. Default: true. */
+  /** Whether a caller from another machine may read the metrics with this bearer token, which may be empty. By default, every caller may. */
   readonly admitsRemote?: (secret: string) => boolean
   readonly log: Logger
 }
 
 /**
- * Serves only `GET /metrics`, over HTTP. Only a private network asks for a token, because the metrics count its members.
+ * Serves only `GET /metrics`, over HTTP. A token is required only in a private network, because the metrics reveal the number of its
+ * members.
  *
  * On loopback, the server refuses cross-site browser requests, as the control API does. On other addresses this check is impossible,
  * because the peer does not know its machine's host names.
@@ -55,7 +56,7 @@ export class MetricsServer {
     return `http://${bound.family === 'IPv6' ? `[${bound.address}]` : bound.address}:${bound.port}/metrics`
   }
 
-  /** @throws InstarError PortInUse, BadConfig */
+  /** Starts listening at the configured address. @throws InstarError PortInUse, BadConfig */
   async start(): Promise<void> {
     await listenAt(this.#server, this.#init.address, 'metrics')
   }

@@ -18,7 +18,10 @@ export interface MetricsInit {
   readonly outgoing: () => Readonly<RetryCounters>
 }
 
-/** The peer's own verdicts, as its status shows them. Alert rules read these, and so need not repeat the peer's rules. */
+/**
+ * The parts of the peer's status that describe its health. They are exported as metrics, so that Prometheus alert rules need not duplicate
+ * the peer's logic.
+ */
 export interface Condition extends Pick<PeerStatus, 'expiries' | 'problems' | 'peerCounts'> {
   readonly host: Pick<PeerStatus['host'], 'crashLoop' | 'unready'>
   readonly pausedVersions: readonly number[]
@@ -57,7 +60,7 @@ export class PeerMetrics {
   }
 
   async text(condition?: Condition): Promise<string> {
-    // Many peers are never asked for metrics, so the library is loaded at the first request.
+    // Load the library at the first request, because many peers never get a request for metrics.
     this.#reader ??= import('@prometheus-io/client').then(library =>
       createReader(library.default, this.#init, this.#faults)
     )
@@ -210,7 +213,7 @@ function createReader(
     problems.set(condition.problems.length)
     const { withoutService: _, inOtherChannels: _others, ...counts } = condition.peerCounts
     for (const [is, count] of Object.entries(counts)) peers.set({ is }, count)
-    // An alert must not fire for a service that does not exist.
+    // Omit this metric at a peer without a service, so that it raises no "service down" alert.
     if (init.state().isWithoutService) up.remove()
     else up.set(Number(serving && (condition.host.crashLoop ?? condition.host.unready) === undefined))
     paused.reset()

@@ -1,5 +1,5 @@
-// Finds the events for the command `notify`. They follow from the peer's state, and not from its steps. So an event is found after a
-// restart too, and a record of what was already reported keeps it from being repeated.
+// Finds the events that the operator's `notify` command receives. They are derived from the peer's current state, not from its transitions,
+// so they are also found after a restart. A record of the reported events prevents duplicates.
 
 import {
   chainIdPrefix,
@@ -23,7 +23,7 @@ import { awaitedApprovalSchema } from '../schema/approval.js'
 import { awaitedApprovalOf } from '../status/approval-shown.js'
 import type { ProblemRecord } from '../schema/problem.js'
 
-/** One event, without the fields that all events of a peer share. */
+/** One event for the operator's `notify` command, without the fields that all events of a peer share. */
 export const newsSchema = z.object({
   event: z.enum(['waits', 'committed', 'failed', 'problemBegan', 'problemEnded']),
   text: z.string(),
@@ -33,18 +33,18 @@ export const newsSchema = z.object({
 })
 export type News = z.output<typeof newsSchema>
 
-/** What was already reported. */
+/** The record of the events that were already reported, which prevents duplicates. */
 export const reportedSchema = z.object({
-  /** The committed version of the service, and that of Instar's release. */
+  /** The last seen committed version of the service, and the version that delivered the committed release of Instar. */
   committed: z.object({ service: z.int(), instar: z.int() }).partial(),
-  /** The waits and failures of versions, by their chain ids. */
+  /** The kinds of waits and failures that were reported for each version, by its chain id. */
   versions: z.record(z.string(), z.array(z.string())),
   /** The text of each problem, by its subject. */
   problems: z.record(z.string(), z.string())
 })
 export type Reported = z.output<typeof reportedSchema>
 
-/** Returns the new waits, commits and failures at this peer, and adds them to `reported`. */
+/** Returns an event for each wait, commit and failure at this peer that is not in `reported` yet, and adds it there. */
 export function releaseNews(state: Readonly<PeerState>, reported: Reported): News[] {
   const before = reported.versions
   const news: News[] = []
@@ -55,7 +55,7 @@ export function releaseNews(state: Readonly<PeerState>, reported: Reported): New
     const isPassed = !isUpdate && (version <= floorOf(state) || state.log[version - 1]?.descriptor.instar !== undefined)
     if (chainId === undefined || isPassed) continue
     const found = failureOf(state, progress) ?? waitOf(state, progress)
-    // A version that is tried again can fail again.
+    // Clear the reported failure when a version is retried, so that a second failure is reported too.
     const kinds = (before[chainId] ?? []).filter(
       kind => kind !== 'failed' || found?.kind === kind || stateOf(phase) === 'stopped'
     )
@@ -69,7 +69,7 @@ export function releaseNews(state: Readonly<PeerState>, reported: Reported): New
 }
 
 interface Found {
-  /** Each kind is reported once for a version. */
+  /** The kind of wait or failure. Each kind is reported only once per version. */
   readonly kind: string
   readonly news: News
 }
@@ -84,12 +84,15 @@ function failureOf(
   { version, phase, cause, trial, pastFailure }: VersionProgress
 ): Found | undefined {
   const hasFailed = isFailurePhase(phase) || phase === 'rollingBack' || (trial?.failure ?? pastFailure) !== undefined
-  // A revert, a halt or the operator can also end a version.
+  // A version that a revert, a halt or the operator has stopped is not reported as failed.
   if (!hasFailed || cause === undefined || ['replaced', 'halted', 'operator'].includes(cause.code)) return undefined
   return { kind: 'failed', news: about(state, version, 'failed', `has failed: ${wholeWords(cause)}`) }
 }
 
-/** A wait for a download or for other peers is no event, because it ends soon or becomes a problem. */
+/**
+ * Returns the event for a version that waits for an approval, a hold or rule, or a time. Waiting for a download or for other peers is not
+ * reported, because it ends soon or is reported as a problem.
+ */
 function waitOf(state: Readonly<PeerState>, progress: VersionProgress): Found | undefined {
   const { version, phase, wait, reason } = progress
   if (!isAhead(state, progress) || phase === 'superseded') return undefined
@@ -105,7 +108,10 @@ function waitOf(state: Readonly<PeerState>, progress: VersionProgress): Found | 
     : undefined
 }
 
-/** The first look only records what runs. A revert or a restore lowers a number, which is no commit. */
+/**
+ * Returns an event for each committed version that is higher than at the previous call. The first call only records the current versions. A
+ * revert or a restore can lower the version, which is not reported.
+ */
 function commitNews(state: Readonly<PeerState>, reported: Reported): News[] {
   const { log, lineage } = state
   const before = reported.committed
@@ -118,10 +124,13 @@ function commitNews(state: Readonly<PeerState>, reported: Reported): News[] {
   })
 }
 
-/** Turns the lists of problems into events. It ignores a problem that lasts only a moment, and a short gap in a problem. */
+/**
+ * Turns successive lists of the peer's problems into events. It debounces them: a problem that appears or disappears only for a moment
+ * causes no event.
+ */
 export class ProblemNews {
   readonly #limits: { readonly beginMs: number; readonly endMs: number }
-  /** For each subject, since when it is present although not reported, or absent although reported. */
+  /** For each problem with a change that is not reported yet, the time at which it appeared or disappeared. */
   #differsSinceMs = new Map<string, number>()
 
   constructor(limits: { readonly beginMs: number; readonly endMs: number }) {

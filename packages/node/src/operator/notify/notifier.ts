@@ -23,7 +23,7 @@ import type { ProblemRecord } from '../schema/problem.js'
 export interface NotifierInit {
   /** The operator's shell command. */
   readonly command: string
-  /** The file with the events that are reported or queued. */
+  /** The path of the file that stores the queued events and the record of reported events. */
   readonly path: string
   readonly network: string
   readonly state: () => Readonly<PeerState>
@@ -33,10 +33,13 @@ export interface NotifierInit {
   readonly log: Pick<Logger, 'warn'>
 }
 
-/** With the default pauses, the attempts for one event take about an hour. */
+/** The maximum number of attempts to deliver one event. With the default backoff, they take about an hour. */
 const attemptsMax = 20
 const queuedMax = 100
-/** Some problems last only for a moment, for example between the arrival of a release and that of its timestamp. */
+/**
+ * A problem is reported only after it has lasted this long. Some problems last only a moment, for example between the arrival of a release
+ * and that of its timestamp.
+ */
 const problemBeginsMs = 3000
 
 const fileSchema = z.object({
@@ -44,13 +47,13 @@ const fileSchema = z.object({
   queue: z.array(newsSchema.extend({ id: z.string(), at: z.string() })),
   /** The failed attempts for the first event of the queue. */
   attempts: z.int(),
-  /** How many events were given up since the last one that arrived. */
+  /** How many events were dropped since the last one that was delivered. */
   missed: z.int()
 })
 
 /**
- * Runs the operator's command for each event, one at a time and in order. Nothing in the peer waits for the command. An event stays in a
- * file until the command has succeeded, so a kill can repeat an event, but not lose it.
+ * Runs the operator's `notify` command for each event, one at a time and in order. Nothing in the peer waits for the command. An event
+ * stays in a file until the command has succeeded, so a kill can repeat an event, but not lose it.
  */
 export class Notifier {
   readonly #init: NotifierInit
@@ -66,22 +69,22 @@ export class Notifier {
   #timer: NodeJS.Timeout | undefined
   #saving = Promise.resolve()
   #delivering: Promise<void> | undefined
-  /** Says why the command fails, until it succeeds again. */
+  /** A message that says why the `notify` command fails. It is cleared when the command succeeds again. */
   problem: string | undefined
 
   constructor(init: NotifierInit) {
     this.#init = init
   }
 
-  /** Reads the file, and sends the events that are left. Call it when the core has started. Never fails. */
+  /** Loads the stored queue, and delivers the events that are still in it. Call it after the core has started. Never fails. */
   async start(): Promise<void> {
     const { path, state, log } = this.#init
-    // Without its file, the peer reports the present waits and problems once more.
+    // If the file is missing, the peer reports the current waits and problems again.
     this.#savedText = await readFile(path, 'utf8').catch(() => '')
     const { data } = fileSchema.safeParse(maybeParseJson(this.#savedText))
     if (data !== undefined) this.#file = data
     else if (this.#savedText !== '') log.warn(`${path} is damaged, so events for the command notify may be lost`)
-    // After a start, a problem with other peers takes some time to show again.
+    // After a start, a problem with other peers takes some time to be detected again. `endMs` keeps it from being reported as ended meanwhile.
     this.#problemNews = new ProblemNews({ beginMs: problemBeginsMs, endMs: 2 * state().config.timing.lookEveryMs })
     this.changed()
     this.#lookAtProblems(this.#problemNews)
@@ -92,7 +95,7 @@ export class Notifier {
     if (this.#problemNews !== undefined) this.#add(releaseNews(this.#init.state(), this.#file.reported))
   }
 
-  /** Ends a running command. Its event is sent again after the next start. */
+  /** Stops the notifier, and kills a running `notify` command. That command's event is delivered again after the next start. */
   async stop(): Promise<void> {
     this.#problemNews = undefined
     clearTimeout(this.#timer)
@@ -105,7 +108,7 @@ export class Notifier {
     const { problems, state } = this.#init
     const others = problems().filter(each => each.code !== 'notify')
     this.#add(news.of(others, this.#file.reported, monoMs()))
-    // A status takes longer to build in a large network.
+    // Poll less often in a large network, where the status takes longer to build.
     this.#timer = setTimeout(() => this.#lookAtProblems(news), 1000 + state().roster.size).unref()
   }
 
@@ -113,7 +116,7 @@ export class Notifier {
     const { queue } = this.#file
     const at = new Date(wallMs()).toISOString()
     queue.push(...news.map(each => ({ ...each, id: randomUUID(), at })))
-    // The first event may be on its way.
+    // If the queue is full, drop its second event, because the first one may be in delivery.
     while (queue.length > queuedMax) this.#giveUp(1)
     this.#save()
     if (queue.length > 0) this.#delivering ??= this.#deliver()
@@ -151,13 +154,13 @@ export class Notifier {
       }
       this.#save()
       onChange()
-      // The pause fails only if the peer stops.
+      // The retry delay rejects only if the peer stops.
       if (file.attempts > 0) await pause(backoffMs(timing, file.attempts), undefined, { signal }).catch(() => undefined)
     }
     this.#delivering = undefined
   }
 
-  /** A full disk must not stop the events, because one of them reports it. */
+  /** Saves the queue, and only logs a failed write. A full disk must not stop notifications, because one of them reports the full disk. */
   #save(): void {
     const { path, log } = this.#init
     const text = JSON.stringify(this.#file)
@@ -169,7 +172,10 @@ export class Notifier {
   }
 }
 
-/** Runs a shell command, and returns why it has failed. Kills its process group after the time limit. Never rejects. */
+/**
+ * Runs a shell command, and returns the reason for its failure, or undefined if it succeeds. Kills its process group after the time limit.
+ * Never rejects.
+ */
 function runCommand(command: string, input: string, limitMs: number, signal: AbortSignal): Promise<string | undefined> {
   if (signal.aborted) return Promise.resolve('the peer stops')
   const { INSTAR_PASSPHRASE: _, ...env } = process.env
@@ -191,20 +197,20 @@ function runCommand(command: string, input: string, limitMs: number, signal: Abo
       try {
         if (child.pid !== undefined) process.kill(-child.pid, 'SIGKILL')
       } catch {
-        // The command has just ended.
+        // The kill fails if the command has just exited.
       }
       end(`it has not ended within ${durationWords(limitMs)} (timing.loadMs)`)
     }
     const timer = setTimeout(kill, limitMs)
     signal.addEventListener('abort', kill)
     child.on('error', thrown => end(messageOf(thrown)))
-    // A process that the command leaves behind can keep the pipe open, so the last output gets only a moment.
+    // Wait only 100 ms for the last error output, because a process that the command leaves behind can keep the pipe open.
     child.on('exit', (code, how) => {
       if (code === 0) end(undefined)
       else setTimeout(() => end(explainingLine(printed) || `it ended with ${how ?? `code ${code}`}`), 100)
     })
     child.stderr.on('data', (chunk: Buffer) => (printed = (printed + chunk.toString()).slice(-2000)))
-    // A command need not read its input.
+    // Ignore write errors, because the command may exit without reading its input.
     child.stdin.on('error', () => undefined).end(input)
   }).catch(messageOf)
 }

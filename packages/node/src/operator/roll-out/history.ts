@@ -1,6 +1,7 @@
-// The history remembers the steps of each member through the newest releases, for timelines. Peers do not announce every short step at
-// once, so each announcement repeats its peer's steps in the latest roll-out, with their times. Any other change gets the time at which
-// this peer hears of it. No decision reads the history, so its file is written late and without a sync, and a damaged file is dropped.
+// The history records when each member reached each state in the roll-outs of the newest releases, for timelines. A peer does not announce
+// every short step immediately, so each announcement lists all its steps in the latest roll-out, with their times. Any other change is
+// recorded with the time at which this peer receives it. No decision depends on the history, so its file is written with a delay and
+// without fsync, and a damaged file is dropped.
 //
 // In a large network, the history records only some members. The timeline of any other member comes from its current announcement.
 import { readFile, rename, writeFile } from 'node:fs/promises'
@@ -29,11 +30,11 @@ import pLimit from 'p-limit'
 import * as z from 'zod'
 
 const releasesMax = 20
-/** Above this number of steps in all, the oldest releases are dropped. The newest release always stays. */
+/** The maximum total number of recorded steps. Above it, the oldest releases are dropped, but never the newest one. */
 const stepsMax = 40_000
-/** How many members are recorded for a release. As many again are recorded if they report trouble with it. */
+/** The maximum number of members that are recorded for a release. The limit is doubled for members that report a problem with the release. */
 const peersOfReleaseMax = 1000
-/** A peer that keeps changing its state loses its oldest steps, except the first. */
+/** The maximum number of steps per peer and release. Above it, the oldest steps are dropped, except the first. */
 const stepsOfPeerMax = 12
 const sharesMax = 300
 /** How long changes are collected before the roster is read. Each known peer adds a millisecond. */
@@ -55,15 +56,15 @@ type Step = [atMs: number, kind: StepKind, running: number, detail: string]
 
 type Release = Readonly<Omit<z.infer<typeof fileSchema>[number], 'peers'> & { peers: Map<string, Step[]> }>
 
-/** Where a version stands at one peer. */
+/** The status of one version at one peer. */
 export interface VersionAtPeer {
   readonly state: VersionState
   readonly kind: StepKind
-  /** Undefined if the peer no longer announces why the version has failed. */
+  /** A text that explains the state. Undefined if the version has failed, and the peer no longer announces why. */
   readonly detail: string | undefined
 }
 
-/** Reads from an announcement where a version stands at its peer. */
+/** Returns the status of a version at a peer, from that peer's announcement. */
 export function standingIn(log: VersionLog, announced: AnnouncementContent, version: number): VersionAtPeer {
   const { floor, running, versions } = announced
   const progress = announcedProgress(announced, version)
@@ -91,12 +92,12 @@ export interface HistoryInit {
   readonly log: Pick<Logger, 'warn'>
 }
 
-/** Records the steps of this peer and of all members through the newest releases, and keeps them across restarts. */
+/** Records when this peer and the other members reach each state in the roll-outs of the newest releases. The record survives restarts. */
 export class HistoryRecorder {
   readonly #init: HistoryInit
   #releases: Release[] = []
   #log: VersionLog = []
-  /** The announcements that are recorded for all releases of `#log`. */
+  /** The roster entries whose announcements are already recorded for the releases of `#log`. */
   #recorded = new WeakSet<RosterEntry>()
   #isRunning = false
   #readTimer: NodeJS.Timeout | undefined
@@ -118,7 +119,7 @@ export class HistoryRecorder {
     this.#isRunning = true
   }
 
-  /** Writes what is not saved yet. Never fails. */
+  /** Stops recording, and saves the history. Never fails. */
   async stop(): Promise<void> {
     this.#readRoster()
     this.#isRunning = false
@@ -135,7 +136,10 @@ export class HistoryRecorder {
       this.#readTimer ??= setTimeout(() => this.#readRoster(), readAfterMs + roster.size).unref()
   }
 
-  /** Records an announcement of this peer, and adds the steps of the release in which the peer has moved last. */
+  /**
+   * Records this peer's own announcement in the history. Returns the announcement with this peer's steps in the roll-out in which it last
+   * changed state.
+   */
   withSteps(content: AnnouncementContent): AnnouncementContent {
     const { peer } = this.#init.state().config
     this.changed()
@@ -152,7 +156,7 @@ export class HistoryRecorder {
     return this.#releaseOf(version)?.signedBy ?? this.#init.signersOf(version)
   }
 
-  /** Returns when a peer has taken its last step in a roll-out. */
+  /** Returns the time of a peer's last recorded step in the roll-out of a version. */
   movedMs(peer: string, version: number): number | undefined {
     return this.#releaseOf(version)?.peers.get(peer)?.at(-1)?.[0]
   }
@@ -163,7 +167,10 @@ export class HistoryRecorder {
     return steps?.findLast(([, kind, , detail]) => kind === 'failed' && detail !== '')?.[3]
   }
 
-  /** Returns the shares of the versions during a roll-out, and the steps of some peers. Both are empty if nothing is recorded. */
+  /**
+   * Returns how many peers ran each version over the course of a roll-out, and the timelines of the given peers. Both are empty if nothing
+   * is recorded.
+   */
   of(version: number, peers: readonly string[]): RollOutHistory {
     this.#readRoster()
     const all = this.#releaseOf(version)?.peers ?? new Map<string, Step[]>()
@@ -194,7 +201,7 @@ export class HistoryRecorder {
     const { running } = this.#init.state()
     this.#log = log
     this.#recorded = new WeakSet()
-    // After a fork, a number can belong to another release.
+    // After a fork, the same version number can belong to another release, so compare the chain ids.
     const kept = this.#releases.filter(({ version, chainId }) => (log[version - 1]?.chainId ?? chainId) === chainId)
     const added = log
       .slice(Math.max(1, running - 1, kept.at(-1)?.version ?? 0))
@@ -227,7 +234,7 @@ export class HistoryRecorder {
       const steps = withAnnouncedSteps(before, announced, entryOf(log, version).descriptor, nowMs)
       const shown = withUpdate(log, announced, version)
       const { kind, detail: reason = '' } = standingIn(log, shown, version)
-      // Almost every wait ends with this reason, which would hide the real one.
+      // Ignore the reason "evaluating". Almost every wait ends with it, so it would overwrite the real reason for the wait.
       const detail = shown.versions.some(each => each.version === version && each.code === 'evaluating') ? '' : reason
       const last = steps.at(-1)
       if (last?.[1] === kind)
@@ -262,7 +269,10 @@ function hasRoomFor({ version, peers }: Release, { announcement, troubleMonoMs }
   return peers.size < (troubleMonoMs.has(version) ? 2 : 1) * peersOfReleaseMax || peers.has(announcement.peer)
 }
 
-/** Returns the steps that a peer announces for a release, with the details that are known. Returns `known` if that has more steps. */
+/**
+ * Returns the steps that a peer announces for a release, with the details from the recorded steps in `known`. Returns `known` instead if it
+ * has more steps.
+ */
 function withAnnouncedSteps(
   known: readonly Step[],
   announced: AnnouncementContent,
@@ -277,15 +287,15 @@ function withAnnouncedSteps(
     const kind = stepKindSchema.options.find(each => each[0] === word[0]) ?? 'waiting'
     const same = known[i]?.[1] === kind ? known[i] : undefined
     claimedMs += Number(word.slice(1))
-    // The peer's clock can be wrong. A step lies neither before the release nor in the future.
+    // The peer's clock can be wrong, so keep each step's time between the creation of the release and now.
     atMs = Math.max(atMs, claimedMs <= nowMs ? claimedMs : (same?.[0] ?? nowMs))
     return [atMs, kind, same?.[2] ?? (kind === 'trial' || kind === 'committed' ? version : old), same?.[3] ?? '']
   })
 }
 
-/** Counts the peers at each version after each step. Of steps that lie close together, only the last gets a count. */
+/** Computes a time series of how many peers run each version. Steps that are close in time produce only one sample, at the last of them. */
 function sharesOf(peers: ReadonlyArray<readonly Step[]>): RollOutHistory['shares'] {
-  // A peer that joins with the version, perhaps months later, is no part of the roll-out.
+  // Skip peers that joined the network with this version, perhaps months later, because they took no part in the roll-out.
   const changes = peers
     .filter(steps => steps.length > 1 || steps[0]?.[1] !== 'committed')
     .flatMap(steps => steps.map(([atMs, , to], i) => ({ atMs, from: steps[i - 1]?.[2], to })))

@@ -34,9 +34,12 @@ type Offer = [order: OperatorOrder, label: string, effect: string, more?: Partia
 
 const risky = { isRisky: true }
 
-/** Lists the operator's commands that would change something about a version at this peer. Each route has at most one. */
+/**
+ * Lists the actions that the operator can take on a version at this peer now, such as approve or hold. At most one action is listed per
+ * route of the control API.
+ */
 export function actionsFor(state: Readonly<PeerState>, version: number, now: Now): OperatorAction[] {
-  // The record that only passes an update offers nothing.
+  // For an update of Instar, use the progress of its installation. The service's record of that version only skips over it, and has no actions.
   const progress = (updateAt(state.log, version) ? state.update.versions : state.versions).get(version)
   if (progress === undefined || !hasJoined(state)) return []
   const chainId = awaitedApprovalOf(state, progress)?.chainId
@@ -53,7 +56,10 @@ export function actionsFor(state: Readonly<PeerState>, version: number, now: Now
     .filter(({ path }, i, all) => all.findIndex(each => each.path === path) === i)
 }
 
-/** Yields the remedies of a version's problems, and the choices that an operator always has. The most specific offer comes first. */
+/**
+ * Yields the possible actions on a version: the remedies for its problems, and the choices that an operator always has. The most specific
+ * action comes first.
+ */
 function* offersFor(state: Readonly<PeerState>, progress: VersionProgress, now: Now): Generator<Offer> {
   const { version, phase, isUpdate } = progress
   const scope = localStopOf(state, version)?.scope

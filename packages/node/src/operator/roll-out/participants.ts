@@ -12,20 +12,20 @@ import { splitIntoCohorts } from '../status/cohorts.js'
 import { takesPart, withUpdate } from '../status/updates-shown.js'
 import { standingIn } from './history.js'
 
-/** The roster entry of another member, or the same for this peer. */
+/** A member's announcement and cached wave position. It is the roster entry for another member, and a stand-in for this peer. */
 export interface MemberEntry extends Pick<RosterEntry, 'placed'> {
   readonly announcement: AnnouncementContent & { readonly peer: string }
 }
 
-/** A cohort of members. */
+/** A group of members that announce the same versions and progress, so that they can be evaluated together. */
 export interface Members {
-  /** The announcement of the first entry. */
+  /** The announcement of the cohort's first member, which stands for all its members. */
   readonly announced: AnnouncementContent
   readonly reachable: boolean
   readonly entries: readonly MemberEntry[]
 }
 
-/** A cohort of members, and where a version stands there. */
+/** A cohort of members that take part in a version's roll-out, with the state of that version at those members. */
 export interface Participants extends Members {
   /** What the first member announces about the version. */
   readonly listed: AnnouncementContent['versions'][number] | undefined
@@ -34,7 +34,10 @@ export interface Participants extends Members {
   readonly missesVersion?: true
 }
 
-/** Returns this peer, and then the cohorts of the admitted peers. Announcements of other peers do not count (R21). */
+/**
+ * Returns a cohort with only this peer, followed by the cohorts of the other members. Announcements of peers that are not admitted are
+ * ignored (R21).
+ */
 export function listMembers(state: Readonly<PeerState>, now: Now): Members[] {
   const others = splitIntoCohorts(state, now)
     .filter(each => each.isAdmitted)

@@ -46,7 +46,7 @@ import { actionsFor, commandsFor } from './next-steps.js'
 import { listMembers, toParticipants, type MemberEntry, type Members, type Participants } from './participants.js'
 import { forecastWaves, type WavePart } from './waves.js'
 
-/** All that a peer knows at one moment. */
+/** The peer's state, status and roll-out history at one moment. The reports on roll-outs are built from it. */
 export interface Knowledge {
   readonly state: Readonly<PeerState>
   readonly now: Now
@@ -56,12 +56,15 @@ export interface Knowledge {
 
 type OwnKnowledge = Omit<Knowledge, 'status'> & { readonly status: Pick<PeerStatus, 'versions'> }
 
-/** Any peer can announce that it waits for centuries. An end beyond this time is not shown. */
+/** A roll-out's expected end is not shown if it is further away than this, because any peer can announce a wait of centuries. */
 const foreseenMsMax = 400 * 86_400_000
 
 const byUrgency: readonly VersionState[] = ['failed', 'upgrading', 'trial', 'waiting', 'stopped', 'committed']
 
-/** Describes a known version, and how far it has come. Counts all members, and lists the `peersMax` most urgent ones and this peer. */
+/**
+ * Describes a known version and the progress of its roll-out. It counts all members, but lists only this peer and the `peersMax` members
+ * that most need attention.
+ */
 export function rollOutOf(knowledge: OwnKnowledge, version: number, peersMax = Infinity): RollOut {
   const { state, now, history } = knowledge
   const { descriptor } = entryOf(state.log, version)
@@ -137,7 +140,7 @@ function channelsShown(descriptor: Descriptor): { channels?: string[] } {
   return descriptor.channels === undefined ? {} : { channels: [...channelsOf(descriptor)] }
 }
 
-/** The trouble of another channel is no alarm for this peer's operator. */
+/** Summarises a roll-out among the members of this peer's channel. Failures in another channel must not alarm this peer's operator. */
 function outcomeInOwnChannel(knowledge: Knowledge, members: readonly Members[], version: number) {
   const { state } = knowledge
   const isUpdate = updateAt(state.log, version) !== undefined
@@ -159,7 +162,10 @@ interface Selected {
   readonly entry: MemberEntry
 }
 
-/** Returns the first members by state, wave and id. This peer comes first among its equals, and is added if it is not among the first. */
+/**
+ * Selects the first `countMax` members, sorted by the urgency of their state, then by wave and id. This peer comes first within its state
+ * and wave, and is always included.
+ */
 function selectUrgent(parts: readonly WavePart[], self: string, countMax: number): Selected[] {
   const select = (part: WavePart): Selected[] => part.entries.map(entry => ({ part, entry }))
   const sortKey = ({ entry: { announcement } }: Selected): string =>
@@ -188,7 +194,7 @@ function describeMember(
     ? { state: part.cohort.state, detail: `it has no upgrade path from version ${announced.running.version}` }
     : standingIn(log, announced, version)
   const listed = announced.versions.find(each => each.version === version)
-  // This peer knows more about itself than it announces, such as the progress of a download.
+  // For this peer, use its own status, which has more detail than its announcement, such as the progress of a download.
   const knowsMore = peer === config.peer && state !== 'committed' && supersededWords(log, version) === undefined
   const here = knowsMore && status.versions.find(each => each.version === version)
   const reason = (here && versionWords(here)) || (state === 'waiting' && listed && currentReason(peerState, listed))
@@ -209,7 +215,7 @@ function describeMember(
   }
 }
 
-/** Returns the earlier version because of which a peer does not go on with this one (R4). */
+/** Returns the earlier version that a peer must finish before it continues with this one, if there is any (R4). */
 function versionInFront({ versions, running }: Participants['announced'], version: number) {
   const { phase, reason } = versions.find(each => each.version === version) ?? {}
   if (phase === undefined || (phase !== 'known' && reason !== undefined)) return undefined
@@ -270,11 +276,12 @@ function outcomeOf(
   const committed = rows.filter(each => each.state === 'committed')
   const failed = rows.filter(each => each.state === 'failed')
   const failedAt = namesOf(failed)
-  // In an update, a peer that has not opted in counts as stopped, and one that restarts is silent for a while.
+  // For an update of Instar, skip the peers that have not opted in, which count as stopped. Still count a silent peer that is past waiting,
+  // because it may be restarting.
   const isCounted = (row: Participants): boolean =>
     update ? row.state !== 'stopped' && (row.reachable || row.state !== 'waiting') : row.reachable && !row.missesVersion
   const isOver = rows.every(each => !isCounted(each) || each.state === 'committed' || each.state === 'failed')
-  // The failure and the pause must come from different peers, so that one liar cannot raise the alarm.
+  // Report a pause only if one peer has failed and another peer waits because of failures. A single lying peer then cannot raise the alarm.
   const waitsForFailures = ({ announced, reachable, state }: Participants): boolean =>
     reachable &&
     state !== 'failed' &&
@@ -286,7 +293,7 @@ function outcomeOf(
       each.state !== 'failed' && each.announced.versions.some(one => one.version === version && reportsTrouble(one))
   )
   const waiting = rows.filter(each => each.state === 'waiting')
-  // Peers that have all caught the version do not wait for each other.
+  // If the rehearsals of all waiting peers have caught the version, none of them announces a wait for the others. The roll-out is still paused.
   const areAllCaught =
     waiting.length > 0 && inconclusive.filter(each => each.state === 'waiting').length === waiting.length
   if (areAllCaught || (inconclusive.length > 0 && waiting.some(waitsForFailures)))

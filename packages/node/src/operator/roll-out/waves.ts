@@ -22,7 +22,7 @@ import {
 import { countEntries } from '../status/cohorts.js'
 import type { MemberEntry, Participants } from './participants.js'
 
-/** The end is unknown if more than this share of a class waits for something other than a time or other peers. */
+/** A roll-out's end is not estimated if more than this share of a class's peers waits for something other than a time or other peers. */
 const openEndedShare = 0.1
 
 /** Returns when a peer has entered its state, if that is known. */
@@ -36,7 +36,10 @@ export interface WavePart {
   readonly entries: readonly MemberEntry[]
 }
 
-/** Divides the participants by their waves, and says when the last wave should end. That time is Infinity if it depends on people. */
+/**
+ * Assigns the members to their waves, and estimates when the last wave ends. The estimate is Infinity if it depends on a person, such as
+ * for an approval.
+ */
 export function forecastWaves(
   { log, slots }: Readonly<PeerState>,
   version: number,
@@ -92,7 +95,7 @@ function addShownPeers(peers: ShownPeer[], cohort: Participants, chainId: string
   cohort.entries.forEach(entry => {
     const { peer, labels = {}, groups } = entry.announcement
     const placed = toPlaced(peer, chainId, entry.placed)
-    // A look at an old release must not displace the positions that the rules use.
+    // Cache the position only for the newest version. A report on an old release must not overwrite the cached positions that the upgrade rules use.
     if (isNewest && placed !== entry.placed) entry.placed = placed
     peers.push({ peer, place: placed.place, labels, groups, status, cohort, entry })
   })
@@ -120,7 +123,10 @@ function earliestStartMs({ listed }: Participants): number {
   return wait?.untilMs ?? (isInLine ? 0 : Infinity)
 }
 
-/** Adds one trial for each wave that is left, or more if the limit of a group lets only a part of the wave go at once. */
+/**
+ * Estimates when the last wave ends. Each remaining wave takes the time of one trial, or of several if a group's limit lets only some of
+ * its peers upgrade together.
+ */
 function endOf(
   waves: readonly WavePart[][],
   { stableMs, program, schedule }: Pick<ClassUpgrade, 'stableMs' | 'program' | 'schedule'>,
@@ -134,7 +140,7 @@ function endOf(
   const left = parts.filter(isLeft)
   const openEnded = left.filter(each => earliestStartMs(each.cohort) === Infinity)
   if (countEntries(openEnded) > openEndedShare * countEntries(parts)) return Infinity
-  // Only the limits of groups need ids.
+  // Peer ids are needed only to apply the limits of groups, so do not collect them if there are no groups.
   const toIds = (some: readonly WavePart[]) => new Set(groups.length === 0 ? [] : listIds(some))
   const silent = toIds(parts.filter(each => !each.cohort.reachable))
   let endMs = fromMs

@@ -16,7 +16,7 @@ import { neighbourStatusSchema, peerPageSchema, peerStatusSchema, namesSchema } 
 import { timerListSchema, timersClearedSchema, timerTargetSchema } from './timers.js'
 import { whySchema } from './why.js'
 
-/** The schemas of all requests and answers of the control API, by their names in the OpenAPI document. */
+/** The schemas of all requests and responses of the control API, by their names in the OpenAPI document. */
 export const components = {
   PeerStatus: peerStatusSchema,
   NeighbourStatus: neighbourStatusSchema,

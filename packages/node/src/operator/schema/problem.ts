@@ -23,10 +23,10 @@ export const problemSchema = z.object({
   remedies: z.array(remedySchema).optional().describe('The commands that can end the wait or the failure of a version.')
 })
 
-/** A problem in the status. */
+/** One problem that the peer's status reports to the operator, with its code, text and remedies. */
 export type ProblemRecord = z.output<typeof problemSchema>
 
-/** Makes one record of each sentence. Its code is its key. */
+/** Converts messages to problem records, one per message. The key in `texts` becomes the record's code. */
 export function toProblems(texts: Record<string, string | readonly string[] | undefined>): ProblemRecord[] {
   return Object.entries(texts).flatMap(([code, some = []]) => [some].flat().map(text => ({ code, text })))
 }

@@ -59,7 +59,7 @@ const roundTripSchema = z
     'The test of `back: exact` for state in files. It runs the old, the new and then the old version on a copy of the state.'
   )
 
-/** How far a rehearsal could test a program. */
+/** The fields of a rehearsal's result that say how thoroughly it could test a program. */
 export const programTestFields = {
   doubt: z
     .enum(inconclusiveRehearsals)
@@ -72,7 +72,7 @@ export const programTestFields = {
   roundTrip: roundTripSchema.optional()
 }
 
-/** Whether a rehearsal lets the releases overlap. */
+/** The fields of a rehearsal's result that say whether the old and the new release will run side by side during the switch. */
 export const overlapFields = {
   overlaps: z.literal(true).optional().describe('Set if the new release will start beside the running one.'),
   portWaitMs: z.number().optional().describe('The part of the pause that waits for services without a check.'),

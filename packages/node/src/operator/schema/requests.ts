@@ -234,7 +234,7 @@ export const ticketSchema = z.object({ ticket: z.string() })
 export const logSchema = z.object({ next: z.string(), lines: z.array(z.string()) })
 export const doneSchema = z.object({ done: z.literal(true) })
 
-/** The answer to a request that failed. `code` is `Internal` or one of the codes in docs/reference/errors.md. */
+/** The response to a request that failed. `code` is `Internal` or one of the codes in docs/reference/errors.md. */
 export const errorSchema = z.object({
   error: z.object({
     code: z.string(),

@@ -5,7 +5,7 @@ const version = z.int().min(1)
 const count = z.int().min(0)
 const isoTime = z.iso.datetime()
 
-/** The steps of a timeline: the states that users see, with the download apart from the other waits. */
+/** The kinds of steps in a peer's timeline: the version states that users see, plus `downloading`, which is shown separately from other waits. */
 export const stepKindSchema = z.enum(['downloading', ...versionStates])
 
 const suggestedCommandSchema = z.object({ purpose: z.string(), command: z.string() })

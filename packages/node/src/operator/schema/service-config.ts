@@ -1,7 +1,10 @@
 import { grantPattern } from '@instar/core'
 import * as z from 'zod'
 
-/** The name of a configuration value. With a prefix, the value is a binding, a grant or another setting of a program. */
+/**
+ * Matches the name of a configuration value. A name with a prefix, such as `folder.` or `port.`, denotes a binding, a grant or another
+ * setting of a program.
+ */
 export const configNamePattern = new RegExp(
   String.raw`^(?:(?:folder|database|endpoint|port|kept|mount)\.|(?:env|mount)\.[\w.-]{1,64}\.)?[A-Za-z]\w{0,63}$|${grantPattern.source}`
 )

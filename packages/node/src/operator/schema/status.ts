@@ -53,7 +53,7 @@ const doubt = z
   .optional()
   .describe('The evidence, if the rehearsal or trial is inconclusive and the peer asks its operator.')
 
-/** What a peer announces about a version, besides its phase and its reason. */
+/** The flags that a peer announces about a version, in addition to its phase and reason. */
 const marks = {
   hasFailed: z
     .literal(true)
@@ -244,7 +244,7 @@ const expirySchema = z.object({
   renew: z.string().describe('The command that renews it.')
 })
 
-/** One thing that expires, and the command that renews it. */
+/** A trust document, token or membership that expires, and the command that renews it. */
 export type ExpiryStatus = z.infer<typeof expirySchema>
 
 export const certificateStatusSchema = z.object({
@@ -537,5 +537,5 @@ export type AdmissionStatus = z.infer<typeof admissionStatusSchema>
 export type CertificateStatus = z.infer<typeof certificateStatusSchema>
 export type PeerStatus = z.infer<typeof peerStatusSchema>
 
-/** The text to show for each known peer, by its id. */
+/** The display name of each known peer, by peer id. */
 export const namesSchema = z.object({ names: z.record(z.string(), z.string()) })

@@ -19,7 +19,7 @@ export const timerTargetSchema = z.union([
 ])
 export const timersClearedSchema = z.object({ cleared: z.int() })
 
-/** A command that the object will run later. */
+/** A timer as the control API lists it: a command that the object will run later. */
 export type ShownTimer = z.infer<typeof timerSchema>
 /** Selects one timer by its name, or all timers of a version. */
 export type TimerTarget = z.infer<typeof timerTargetSchema>

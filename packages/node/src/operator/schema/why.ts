@@ -110,7 +110,10 @@ const programOutputSchema = z.object({
   lines: z.array(z.string())
 })
 
-/** Explains the state of a peer and its versions (R18). An explanation of another peer is based on what that peer announces or shares. */
+/**
+ * The report of `instar why`, which explains the state of a peer and its versions (R18). An explanation of another peer is based on what
+ * that peer announces or shares.
+ */
 export const whySchema = z.object({
   peer: z.string(),
   sharesOutput: z.boolean().optional().describe('True if another peer has sent the full text of its failures.'),

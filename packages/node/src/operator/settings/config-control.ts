@@ -121,7 +121,7 @@ export class ConfigControl {
   }
 }
 
-/** Reports values that the running host has not applied. */
+/** Returns a message for the operator if the running host still uses old configuration values. */
 export function configProblem(state: Readonly<PeerState>): string | undefined {
   const pending = state.host.status === 'up' && state.host.switching === undefined ? whyPending(state) : undefined
   return pending && `The service still uses its old configuration. ${pending}`

@@ -33,7 +33,7 @@ export class ConfigFile {
     return listNames(this.#values)
   }
 
-  /** Returns the addresses of the endpoints, each with the name of its value. */
+  /** Returns the addresses that the operator has bound endpoints to, each with the name of its configuration value. */
   endpointBindings(): ReturnType<typeof bindingsIn> {
     return bindingsIn(this.#values)
   }
@@ -84,7 +84,10 @@ function listNames(values: ConfigValues): string[] {
     .sort()
 }
 
-/** Adds values, and records their file. A stored value without a record gets none, because the service may depend on its override. */
+/**
+ * Adds values, and records the .env file that they were imported from. A value that was set by hand earlier gets no such record. It
+ * overrides the variable of a compose file, and the service may depend on that.
+ */
 function withValues(stored: ConfigValues, set: ConfigValues, envFile: string | undefined): ConfigValues {
   const values = new Map(Object.entries({ ...stored, ...set }))
   for (const name of Object.keys(set).filter(each => !each.includes('.'))) {
@@ -95,7 +98,7 @@ function withValues(stored: ConfigValues, set: ConfigValues, envFile: string | u
   return Object.fromEntries(values)
 }
 
-/** @throws InstarError BadInput if a value for an endpoint is malformed */
+/** Returns the endpoint bindings among these values. @throws InstarError BadInput if a value for an endpoint is malformed */
 function bindingsIn(values: ConfigValues) {
   return [...new Set(Object.keys(values).flatMap(name => endpointBoundBy(name) ?? []))].flatMap(endpoint => {
     const { binding } = choicesFor(endpoint, values)

@@ -1,7 +1,7 @@
 import { existsSync } from 'node:fs'
 import { dirname, resolve } from 'node:path'
 
-/** Lists the folders with signing keys that the peer in the directory `root` knows of. */
+/** Lists the known folders with signing keys, for the peer whose data directory is `root`. */
 export function keyFoldersOf(root: string, onlineKeys?: string): string[] {
   // By default, `network create` puts the keys into the current folder, beside the peer's directory.
   const usual = ['.', dirname(root)].map(each => resolve(each, '.instar-keys')).filter(existsSync)

@@ -36,11 +36,14 @@ export interface PeerOptions {
   readonly announce?: readonly string[]
   /** Changes to fields of `config.json`, such as `upnp=true` or `relay.mbits=10`. They apply after the other options. */
   readonly settings?: readonly string[]
-  /** Makes this an author's temporary peer, which runs no service. `pass` returns the author's pass as soon as it is signed. */
+  /**
+   * Makes this an author's temporary peer, which runs no service. `pass` returns the signed credential that admits this peer, or undefined
+   * until it is signed.
+   */
   readonly visitor?: { readonly pass: () => string | undefined }
   /**
-   * The join ticket, which identifies the network and lists addresses of its peers. Needed at the first start, unless this peer created the
-   * network.
+   * The invitation or ticket to join with. It identifies the network and lists addresses of its peers. Needed at the first start, unless
+   * this peer created the network.
    */
   readonly ticket?: string
   /** The class that the peer runs, or `none` for a member without a service. It can be left out if the network has only one. */
@@ -66,7 +69,10 @@ export interface PeerOptions {
   readonly onLog?: (line: string) => void
   /** Overrides for the default timeouts and intervals; see `Timing`. */
   readonly timing?: Partial<Timing>
-  /** Set by the `instar` command, which can restart the peer as another release. Says which release this is. Without it, a peer takes no updates. */
+  /**
+   * Which release of Instar this process is: the installed one, the current update, or a candidate on trial. The `instar` command sets it,
+   * because it can restart the peer as another release. Without it, the peer installs no updates.
+   */
   readonly runsAs?: 'installed' | 'current' | 'candidate'
   /** For tests: kills the process at a chosen moment; see `parseFaults`. Default: the environment variable INSTAR_FAULTS. */
   readonly faults?: string
@@ -141,13 +147,13 @@ export async function settleConfig(options: PeerOptions, seed: string | undefine
       // The file may be read-only. So write it only if something has changed.
       if (!isDeepStrictEqual(next, stored)) await writeConfig(path, next)
     },
-    /** One warning for each removed setting in the options or the file. */
+    /** One warning for each obsolete setting in the options or in `config.json`. */
     warnings: [...warnings],
     network,
     className: next.className,
-    /** The channel that a ticket has fixed. */
+    /** The channel that the peer's ticket prescribes. The operator cannot choose another one. */
     fixedChannel: next.channel,
-    /** The class that the options or the invitation of this start name. */
+    /** The class that was requested at this start, by the options or by the invitation. */
     askedClass: options.className ?? invitedTo ?? (next.className === className ? undefined : next.className),
     groups: next.groups ?? [],
     name,
@@ -184,14 +190,14 @@ export async function settleConfig(options: PeerOptions, seed: string | undefine
   }
 }
 
-/** Refuses the options that only a service can use. @throws InstarError BadInput */
+/** Throws if a peer without a service has options that only a service can use. @throws InstarError BadInput */
 function assertNoService({ http, tcp, groups = [] }: StoredConfig): void {
   const [option] = Object.keys(defined({ '--http': http, '--tcp': tcp, '--group': groups[0] }))
   if (option !== undefined)
     throw new InstarError('BadInput', `A peer with --class ${noClass} has no service, so leave out ${option}.`)
 }
 
-/** Returns the error for an operator who chooses a channel, although the ticket has fixed one. */
+/** Creates the error for an operator who chooses a channel, although the peer's ticket prescribes one. */
 export function fixedChannelError(channel: string): InstarError {
   return new InstarError(
     'BadInput',
@@ -199,7 +205,10 @@ export function fixedChannelError(channel: string): InstarError {
   )
 }
 
-/** Removes the saved options that let callers in without a token, and returns their names on the command line. @throws InstarError BadConfig */
+/**
+ * Removes the saved options that allow calls without a token, and returns their command-line flags, such as `--public`.
+ * @throws InstarError BadConfig
+ */
 export async function closePublicAccess(path: string): Promise<string[]> {
   const { public: isPublic, http, tcp, ...others } = (await readConfig(path)) ?? {}
   const options = { '--public': isPublic, '--http-public': http?.public, '--tcp-public': tcp?.public }
@@ -207,13 +216,13 @@ export async function closePublicAccess(path: string): Promise<string[]> {
   if (closed.length > 0)
     await writeConfig(path, {
       ...others,
-      // A TCP listener cannot ask for a token, so a public one is removed.
+      // A TCP listener cannot require a token, so a public one is removed entirely.
       ...defined({ http: http && { ...http, public: undefined }, tcp: tcp?.public === true ? undefined : tcp })
     })
   return closed
 }
 
-/** Returns the stored configuration with the options that simply replace a field. A field that is switched off is undefined. */
+/** Applies the options that simply replace a field to the stored configuration. A listener that is switched off becomes undefined. */
 function withOptions(stored: StoredConfig, options: PeerOptions): StoredConfig {
   const { listen = stored.listen ?? listenDefault, announce = stored.announce ?? [] } = options
   const { http = stored.http ?? false, tcp = stored.tcp ?? false } = options
@@ -222,7 +231,7 @@ function withOptions(stored: StoredConfig, options: PeerOptions): StoredConfig {
     ...defined({ name: options.name, allowPrograms: options.allowPrograms, public: options.public }),
     listen: [...listen],
     announce: announce.length === 0 ? undefined : [...announce],
-    // A new address keeps the listener's settings, but is public only if the operator says so again.
+    // When the HTTP address changes, the listener keeps its other settings. It stays public only if the operator passes that option again.
     http: http === false ? undefined : { ...defined({ ...stored.http, public: undefined }), ...http },
     tcp: tcp === false ? undefined : tcp
   }
@@ -239,7 +248,7 @@ function addressesOf(ticket: Ticket | undefined): readonly string[] {
   return invitedBy
 }
 
-/** @throws InstarError BadTicket */
+/** Decodes and verifies the invitation in a ticket. @throws InstarError BadTicket */
 function readInvitation({ document, secret }: TicketInvitation, network: string) {
   const bearer = { document: new Uint8Array(Buffer.from(document, 'base64')), secret }
   const terms = parseInvitation(bearer.document, network)
@@ -249,7 +258,7 @@ function readInvitation({ document, secret }: TicketInvitation, network: string)
 
 function settleNames(options: PeerOptions, stored: StoredConfig | undefined): { name: string; labels: Labels } {
   const folder = toPeerName(basename(options.dataDirectory))
-  // These folder names are the same on most machines.
+  // The folder names `instar` and `data` are the same on most machines, so use the host name instead.
   const standard = folder === 'instar' || folder === 'data' ? toPeerName(hostname().replace(/\..*/, '')) : folder
   const { name = stored?.name ?? standard, labels = stored?.labels ?? {} } = options
   const nameFlaw = flawOfPeerName(name)

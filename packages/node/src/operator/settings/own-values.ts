@@ -1,4 +1,4 @@
-// Compares the operator's own variables and mounts with what the releases say.
+// Compares the variables and mounts that the operator has set with those that the releases declare.
 
 import {
   classAt,
@@ -13,14 +13,14 @@ import {
 import { flawOfMount, ownMountsOf, ownVariablesOf, processNamedBy, type FolderVolumes } from '@instar/program'
 import type { ConfigValues } from '@instar/simulator-runtime'
 
-/** Lists the names of the values that any version declares. */
+/** Lists the names of the configuration values that any version declares. */
 export function declaredNamesOf({ log }: Readonly<PeerState>): string[] {
   return log
     .flatMap(each => each.descriptor.classes)
     .flatMap(({ needs, program }) => [...(needs?.config ?? []), ...(program?.config ?? [])])
 }
 
-/** Whether a program has the process, the volume or the variable that the name of a value refers to. */
+/** Whether a program has the process, volume or environment variable that a configuration value's name refers to. */
 export function isMentioned(name: string, program: ProgramPlan | undefined): boolean {
   const [last, wanted] = [name.replace(/.*\./, ''), processNamedBy(name)]
   if (/^(folder|kept)\./.test(name)) return foldersOf(program).includes(last)
@@ -42,7 +42,7 @@ export function assertPathsUsable(
   }
 }
 
-/** Returns a sentence for each variable that the running or a coming release changes, although the operator's value replaces it. */
+/** Returns a warning for each environment variable that the running or a pending release changes, but that the operator's own value overrides. */
 export function overrideWarnings(state: Readonly<PeerState>, values: ConfigValues): string[] {
   const { log, lineage } = state
   return [...currentAndPendingUpgrades(state)].flatMap(({ version, upgrade }) => {

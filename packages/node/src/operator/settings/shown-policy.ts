@@ -30,7 +30,7 @@ export function shownPolicy(state: Readonly<PeerState>, file: object): readonly 
     })
 }
 
-/** Leaves out the rules that are newer than a command. The command of Instar 0.2.0 fails at a rule that it does not know. */
+/** Removes the policy rules that the given release of the `instar` command does not know. The command of Instar 0.2.0 fails on an unknown rule. */
 export function rulesFor(release: string, rules: readonly ShownRule[]): readonly ShownRule[] {
   return rules.filter(({ rule }) => settingUnknownTo(release, { policy: { [rule]: true } }) === undefined)
 }

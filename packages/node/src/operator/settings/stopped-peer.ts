@@ -29,7 +29,7 @@ export async function stoppedPeerConfig(dataDirectory: string, change?: ConfigCh
   return configBeforeStart(dataDirectory, change)
 }
 
-/** @throws InstarError BadInput if the directory has no peer */
+/** Throws unless a data directory contains a peer's identity key. @throws InstarError BadInput if the directory has no peer */
 export async function assertHoldsPeer(dataDirectory: string): Promise<void> {
   if (!(await isThere(dataPaths(dataDirectory).identityKey)))
     throw new InstarError(
@@ -49,9 +49,9 @@ export interface StoredMount {
   readonly isWritable: boolean
 }
 
-/** The configuration values that are no secrets. */
+/** The operator's settings for a program. These are the configuration values that are not secret. */
 export interface ProgramSettings {
-  /** The grants, the marks of kept volumes, and the bindings of folders and endpoints. */
+  /** The grants, the flags that mark volumes as kept (never copied), and the bindings of folders and endpoints. */
   readonly values: Readonly<Record<string, string>>
   readonly mounts: readonly StoredMount[]
 }
@@ -94,8 +94,8 @@ export async function configBeforeStart(dataDirectory: string, change?: ConfigCh
 }
 
 /**
- * Gives the folders of an existing service to a peer that has no state yet: one as its data, if there is one, and the others as volumes.
- *
+ * Adopts the folders of an existing service for a peer that has no state yet. `data`, if given, becomes the data folder, and the other
+ * folders become volumes.
  * @param how.volumes absolute folders, by the names of their volumes
  * @throws InstarError BadInput, BadConfig, DiskFull, AccessDenied
  */
@@ -120,7 +120,7 @@ export async function adoptFolders(
   await new ContainerFiles(paths).open()
   if (data !== undefined)
     await adoptDirectory(data, paths.state, { ...how, volumes: new FolderVolumes(paths, () => values).boundFolders() })
-  // Only now can an overlap with the data folder show.
+  // Check again, because a volume that overlaps the data folder can be detected only after that folder is adopted.
   present.assertBindable(values)
   if (named.length > 0) await file.write(values)
 }
@@ -132,7 +132,10 @@ export async function writableFolders(dataDirectory: string): Promise<string[]> 
   return [paths.root, ...boundFolders(paths.state), ...new FolderVolumes(paths, () => values).boundFolders()]
 }
 
-/** Returns the operator's grants to the service after these settings. Reads nothing else of `config.json`, which a later release may have written. */
+/**
+ * Returns the paths and devices that the service may access, with the `--set` arguments in `settings` applied. It parses only the sandbox
+ * fields of `config.json`, because a later release may have written that file.
+ */
 export async function grantedPaths(
   dataDirectory: string,
   settings: readonly string[] = []

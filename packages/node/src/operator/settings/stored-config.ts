@@ -18,18 +18,21 @@ import { limitsSchema, sandboxSchema } from '@instar/sandbox'
 import * as z from 'zod'
 import { policyFileSchema } from '../schema/policy-schema.js'
 
-/** The settings of earlier releases, each with the reason why it is gone. A peer ignores them, so that an update does not keep it from starting. */
+/**
+ * The settings that only earlier releases had, each with the reason for its removal. A peer ignores them, so that it still starts after an
+ * update.
+ */
 const removedSettings = new Map([['timing.hostIdleMs', 'a program needs no host process of its own']])
 
 /**
- * Everything that `config.json` has gained since 0.3.0. `test/releases/formats.test.ts` fails if a line is missing. Rules of the policy stay
- * listed for ever, because `rulesFor` hides them from older commands.
+ * The settings that were added to `config.json` since 0.3.0, each with its first release. `test/releases/formats.test.ts` fails if one is
+ * missing. Never remove a policy rule from this list, because `rulesFor` uses it to hide the rule from older `instar` commands.
  */
 export const addedSettings: readonly Feature[] = [
   { field: 'policy.ask', since: '0.3.0' },
   { field: 'policy.channel', since: '0.3.0' },
   { field: 'replay', since: '0.4.0' },
-  // These begin the names of values in `service-config.json`.
+  // These are prefixes of value names in `service-config.json`.
   ...['env', 'grant', 'kept', 'mount'].map(field => ({ field, since: '0.4.0' }))
 ]
 
@@ -84,12 +87,12 @@ const settingsSchema = z.strictObject({
   tcp: tcpSettingsSchema.optional(),
   /** Marks a peer of `instar dev`, which does not rehearse patches, and can let a debugger attach. */
   dev: z.strictObject({ inspectPort: z.int().min(1).max(65_535).optional() }).optional(),
-  /** A shell command that gets each event as JSON on its standard input. */
+  /** A shell command that receives each of the peer's events, such as a failed upgrade, as JSON on its standard input. */
   notify: z.string().min(1).optional(),
   metrics: z.string().optional()
 })
 
-/** The form of `config.json`. A new field or value needs a line in `addedSettings`. */
+/** The schema of `config.json`. A new field or value needs a line in `addedSettings`. */
 export const configSchema = z.strictObject({
   format: z.literal(1).optional(),
   network: z
@@ -98,7 +101,7 @@ export const configSchema = z.strictObject({
     .optional(),
   name: z.string().optional(),
   className: z.string().optional(),
-  /** The channel that a ticket has fixed. */
+  /** The channel that the peer's ticket prescribes. The operator cannot choose another one. */
   channel: channelName.optional(),
   groups: z.array(z.string()).optional(),
   /** Key-value labels, such as a region, that upgrade schedules can read. */
@@ -142,9 +145,8 @@ export function settingUnknownTo(release: string, config: object): string | unde
 }
 
 /**
- * Refuses a setting that the previous release would reject or ignore if it returned (§16).
- *
- * @param previous the release to which the peer may return, while an update is on trial
+ * Throws if a setting is unknown to the previous release of Instar, which would reject or ignore it after a rollback (§16).
+ * @param previous the release to which the peer may roll back, while an update is on trial
  * @throws InstarError BadInput
  */
 export function assertKnownToPrevious(previous: string | undefined, config: object): void {
@@ -156,7 +158,7 @@ export function assertKnownToPrevious(previous: string | undefined, config: obje
     )
 }
 
-/** Replaces `config.json` in one step. */
+/** Replaces `config.json` atomically. */
 export function writeConfig(path: string, config: StoredConfig): Promise<void> {
   const bytes = new TextEncoder().encode(`${JSON.stringify(config, undefined, 2)}\n`)
   return onDisk(path, () => replaceFile(path, bytes, 0o600))
@@ -177,7 +179,7 @@ export function withSettings(config: StoredConfig, settings: readonly string[], 
   for (const setting of settings) changed = withField(changed, ...parseSetting(setting, warn))
   const parsed = configSchema.safeParse(changed)
   if (parsed.success) return parsed.data
-  // Each value is valid by itself, so only a field that belongs to it can be missing.
+  // Each value has already been validated on its own. So the only possible error is a missing field that one of the values requires.
   const missing = parsed.error.issues[0]?.path.join('.')
   throw new InstarError('BadInput', `These settings also need ${missing}: add --set ${missing}=<value>.`)
 }
@@ -191,7 +193,7 @@ function parseSetting(setting: string, warn?: Warn): [path: string[], value: unk
   if (json === undefined) return [path, undefined]
   const schema = schemaAt(path)
   if (text === '') return [path, undefined]
-  // The field decides whether its value is JSON, a plain text, or a list with commas.
+  // Try the value as JSON, as plain text and as a comma-separated list, and take the first form that the field's schema accepts.
   const readings = [json, text, text.split(',')].map(value => schema.safeParse(value))
   const valid = readings.find(each => each.success)
   if (valid !== undefined) return [path, valid.data]
@@ -235,13 +237,16 @@ function schemaAt(path: readonly string[]): z.ZodType {
   return schema
 }
 
-/** @param wanted the field to return if the schema takes any name of a certain form */
+/**
+ * Returns the fields of a schema by name.
+ * @param wanted the field to return if the schema is a record that accepts any name of a certain form
+ */
 function fieldsOf(schema: unknown, wanted = ''): ReadonlyMap<string, z.ZodType> {
   if (schema instanceof z.ZodOptional) return fieldsOf(schema.unwrap(), wanted)
   if (schema instanceof z.ZodUnion) return new Map(schema.options.flatMap(each => [...fieldsOf(each)]))
   if (schema instanceof z.ZodRecord && schema.keyType instanceof z.ZodEnum)
     return new Map(schema.keyType.options.map(name => [String(name), schema.valueType as z.ZodType]))
-  // The only other record has versions as its names.
+  // The only record whose keys are not an enum has version numbers as its keys.
   if (schema instanceof z.ZodRecord)
     return new Map([
       [z.safeParse(schema.keyType, wanted).success ? wanted : '<version>', schema.valueType as z.ZodType]

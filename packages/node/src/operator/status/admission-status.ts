@@ -15,7 +15,7 @@ import { admissionOf, lacksRevocations, missingPages, type Exclusion, type Trust
 import type { AdmissionStatus, CertificateStatus } from '../schema/status.js'
 
 const membersShownMax = 20
-/** An admission document without pages excludes fewer peers than this. */
+/** The maximum number of excluded peers that the status lists in full. An admission document that is not split into pages always has fewer. */
 const excludedShownMax = 1000
 
 type OwnAdmission = Pick<AdmissionService, 'own' | 'ownAdmission'>
@@ -62,7 +62,8 @@ function listExcluded(
     each.upToEpoch === undefined ? 'revoked' : 'gone'
   )
   return {
-    // A command of 0.4.0 must see the revocations in the document itself, which come first. It would otherwise declare those peers gone.
+    // The sample includes the revocations in the admission document itself, because they precede those in its pages. The `instar` command
+    // of 0.4.0 must see them, or it would declare those peers gone.
     excluded: [...new Set([...own, ...revoked.slice(0, excludedShownMax), ...gone.slice(0, membersShownMax)])],
     excludedCounts: { revoked: revoked.length, gone: gone.length }
   }

@@ -43,7 +43,7 @@ export function awaitedApprovalOf(state: Readonly<PeerState>, progress: VersionP
   const chainId = chainIdPrefix(log, version) ?? ''
   if (instar !== undefined)
     return { chainId, notes, pause: 'the peer and its service restart once', back: updateWords(instar).back }
-  // A peer that must roll back before a revert has no upgrade to it yet.
+  // If the peer must roll back before it can install a revert, no upgrade from its version exists yet. Use the descriptor's first class then.
   const upgrade = (lineage && upgradeAt(log, lineage, version)) ?? classes[0]
   const skips = [...planSkips(state, version)].flatMap(([each, later]) => (later <= version ? each : []))
   const here = upgrade && skips.length > 0 && needsRoundTrip(upgrade) ? { ...upgrade, back: 'copy' as const } : upgrade
@@ -65,7 +65,8 @@ export function awaitedApprovalOf(state: Readonly<PeerState>, progress: VersionP
   const declared = drops.length === 0 ? [] : [`the authors drop ${drops.join(', ')}`]
   const loss = revert ?? ([...counted, ...declared].join(';\n') || undefined)
   return {
-    // R28: an approval covers only the losses that the operator has seen. Older commands also show `loss`, and send this field back.
+    // An approval covers only the data losses that the operator has seen (R28), so hash them into `chainId`. This also works with older
+    // `instar` commands, which show `loss` and send `chainId` back.
     chainId:
       counted.length === 0 ? chainId : hash('sha256', JSON.stringify([chainId, counted])).slice(0, chainId.length),
     notes,
@@ -77,7 +78,10 @@ export function awaitedApprovalOf(state: Readonly<PeerState>, progress: VersionP
   }
 }
 
-/** Checks that an approval is for what the operator has seen. @throws InstarError BadInput */
+/**
+ * Throws if the version or its data losses have changed since the operator saw the approval request with this `chainId`.
+ * @throws InstarError BadInput
+ */
 export function assertStillAwaited(state: Readonly<PeerState>, version: number, chainId: string | undefined): void {
   const progress = shownVersions(state).find(each => each.version === version)
   const awaited = progress && awaitedApprovalOf(state, progress)
@@ -115,7 +119,10 @@ function waitsForApproval(state: Readonly<PeerState>, progress: VersionProgress)
   )
 }
 
-/** The rehearsal measures the pause, but a peer that asks rehearses only after the approval. */
+/**
+ * Describes how long calls will wait during the switch. The rehearsal measures that, but a peer with the rule `ask` rehearses only after
+ * the approval, so it may be unknown.
+ */
 function pauseWords(state: Readonly<PeerState>, { rehearsal, version }: VersionProgress, allowedMs = 0): string {
   const { pauseMs, skipped, overlaps, isSample } = rehearsal.passed ?? {}
   if (overlaps === true) return 'none, because the releases overlap'

@@ -1,5 +1,5 @@
-// Thousands of members announce almost the same. So the views split the roster into cohorts in one cheap pass, and then judge one member
-// of each cohort. An announcement costs nothing here.
+// Thousands of members send almost identical announcements. So the status reports split the roster into cohorts in one cheap pass, and then
+// evaluate only one member of each cohort. No work is done here when an announcement arrives.
 import {
   isAdmitted,
   isLive,
@@ -11,11 +11,11 @@ import {
 } from '@instar/core'
 
 /**
- * Peers that agree in admission, liveness and the fields of `isAlike`. They can differ in all else, such as labels, the words of their
- * reasons, and the peers for which they wait.
+ * A group of peers with the same admission, the same liveness and equal values in the fields that `isAlike` compares. They can differ in
+ * everything else, such as labels, the texts of their reasons, and the peers they wait for.
  */
 export interface Cohort {
-  /** The announcement of the first entry. */
+  /** The announcement of the cohort's first peer, which stands for all its peers. */
   readonly announcement: Announcement
   readonly isAdmitted: boolean
   readonly isLive: boolean
@@ -26,7 +26,7 @@ export interface Cohort {
 const comparedMax = 32
 
 interface Split {
-  /** Weak, because the cohorts would keep replaced announcements alive. */
+  /** The reference is weak, because the cached cohorts would otherwise keep outdated announcements in memory. */
   readonly cohorts: WeakRef<readonly Cohort[]>
   readonly revision: number
   readonly log: PeerState['log']
@@ -34,10 +34,16 @@ interface Split {
   readonly untilMs: number
 }
 
-/** The views of one refresh share a result, as long as no entry changes and no certificate begins or ends. */
+/**
+ * Caches the last cohorts of each roster, so that several reports can share them. They are valid until a roster entry changes, or a
+ * certificate becomes valid or expires.
+ */
 const lastSplits = new WeakMap<PeerState['roster'], Split>()
 
-/** Puts each known peer into one cohort. Several cohorts can be alike. */
+/**
+ * Groups the known peers into cohorts with equivalent announcements. Each peer is in exactly one cohort, but equivalent peers may end up in
+ * several cohorts.
+ */
 export function splitIntoCohorts(state: Readonly<PeerState>, now: Now): readonly Cohort[] {
   const { roster, log } = state
   const { revision, certificatesChangeAtMs: untilMs } = roster
@@ -73,7 +79,7 @@ function addEntry(cohorts: Cohort[], entry: RosterEntry, isMember: boolean): voi
   cohorts.push({ announcement, isAdmitted: isMember, isLive: isLive(entry), entries: [entry] })
 }
 
-/** Compares each field that a view reads from the `announcement` of a cohort. */
+/** Whether two announcements are equal in every field that the reports read from a cohort's `announcement`. */
 function isAlike(a: Announcement, b: Announcement): boolean {
   return (
     a.floor === b.floor &&

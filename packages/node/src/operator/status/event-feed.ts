@@ -108,8 +108,8 @@ export class EventFeed {
 }
 
 /**
- * Returns the time between two status events. With more peers, the status changes more often and takes longer to build. The first peers
- * cost most, because the status lists them and only counts the others.
+ * Returns the time between two status events. With more peers, the status changes more often and takes longer to build. The interval grows
+ * fastest for the first peers, because the status lists those in full and only counts the rest.
  */
 function statusIntervalMs(knownPeers: number): number {
   return Math.max(statusEveryMs, Math.min(100 * (knownPeers - 4), 5000), knownPeers)

@@ -5,7 +5,7 @@ import type { Why } from '../schema/why.js'
 
 type Exception = NonNullable<Why['exceptions']>[number]
 
-/** The service's code can send such a report itself, so the peer checks its shape and its size. */
+/** The schema of a host's exception report. The service's own code can forge such a report, so the peer validates its shape and limits its size. */
 const reportSchema = z.object({
   bundle: z.string().optional(),
   message: z.string().transform(text => text.slice(0, 1000)),
@@ -14,7 +14,10 @@ const reportSchema = z.object({
 
 const placesMax = 5
 
-/** Logs the unexpected errors of the authors' code, and keeps the last ones for `instar why`. They leave this peer only with `shareOutput`. */
+/**
+ * Logs the unexpected errors of the authors' code, and keeps the last ones for `instar why`. Other peers can read them only if the setting
+ * `shareOutput` is on.
+ */
 export class Exceptions {
   readonly #log: Pick<Logger, 'error'>
   readonly #wallMs: () => number
@@ -27,12 +30,12 @@ export class Exceptions {
     this.#isDue = createThrottle({ spanMs: 1000, now: wallMs })
   }
 
-  /** Takes the report of a host. Each place in the code is logged at most once a second. */
+  /** Records an exception that a host has reported. Each source location is logged at most once a second. */
   add(report: unknown, { className, object }: HostPlan, versions: PeerState['log']): void {
     const parsed = reportSchema.safeParse(report)
     if (!parsed.success) return
     const { bundle = object.bundle, message, stack } = parsed.data
-    // A past simulation object serves an old version, but its code came with a later one.
+    // Attribute the error to the version that delivered the code. A past simulation object serves an old version, but its code came with a later one.
     const brought = versions.findLast(({ descriptor }) =>
       descriptor.classes.flatMap(codeOfUpgrade).some(code => code.bundle === bundle)
     )
@@ -43,7 +46,7 @@ export class Exceptions {
     if (this.#isDue(place)) this.#log.error({ version, stack }, `${className} version ${version} threw ${message}`)
   }
 
-  /** Returns the last error of each place, the newest first. */
+  /** Returns the last error at each source location, the newest first. */
   list(): Exception[] {
     return [...this.#byPlace.values()].reverse()
   }

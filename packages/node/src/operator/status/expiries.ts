@@ -12,12 +12,12 @@ import type { ExpiryStatus } from '../schema/status.js'
 import type { ProblemRecord } from '../schema/problem.js'
 import { selectFirst } from './select-first.js'
 
-// The one list of everything that expires. An entry is due a month before it expires, and stays due until a person renews or removes it.
-// The timestamp is different, because each release renews it. It is due only while a version needs it.
+// Lists the trust documents, tokens and memberships that expire. An entry is due for renewal a month before it expires, and stays due until
+// a person renews or removes it. The timestamp is an exception, because each release renews it. It is due only during a roll-out.
 
 const dayMs = 86_400_000
 const leadMs = 31 * dayMs
-/** Peers with online keys renew the timestamp earlier than this. */
+/** How long before its expiry the timestamp is due for renewal. Peers with online keys renew it earlier than that. */
 const timestampLeadMs = 2 * dayMs
 const membersListedMax = 20
 const renewAll = 'instar network renew --keys <dir>'
@@ -45,7 +45,7 @@ export function expiriesOf(
   }
   for (const { name, expires, lifeMs = tokenLifeMs } of admissionOf(trusted).tokens.values()) {
     const times = timed(Date.parse(expires), leadMsOf(lifeMs))
-    // A token that is short-lived or has expired may be meant to end, so only its name renews it.
+    // A short-lived or expired token may be meant to end. So `instar network renew` skips it, and it must be renewed by name.
     if (lifeMs < tokenLifeMs || Date.parse(expires) <= wallMs)
       times.renew = `instar service token renew ${name} --keys <dir>`
     all.push({ kind: 'token', name, what: `the token ${name}`, ...times })
@@ -55,7 +55,7 @@ export function expiriesOf(
   return all.sort((a, b) => Date.parse(a.expires) - Date.parse(b.expires))
 }
 
-/** Something with a short life is due after half of it. */
+/** Returns how long before its expiry an entry is due for renewal: a month, or half its lifetime if that is shorter. */
 function leadMsOf(lifeMs: number): number {
   return Math.min(leadMs, lifeMs / 2)
 }
@@ -66,7 +66,7 @@ function isRollingOut({ versions, running }: Readonly<PeerState>): boolean {
   )
 }
 
-/** Returns the members whose certificates are due first. */
+/** Returns the members whose certificates are due for renewal soonest. */
 function limitedMembers({ roster, config }: Readonly<PeerState>, own: Admission) {
   const limited = []
   for (const { announcement, admission } of [{ announcement: config, admission: own }, ...roster.values()]) {
@@ -84,7 +84,7 @@ const consequences: Readonly<Record<ExpiryStatus['kind'], string>> = {
   member: 'such a peer does not upgrade, and the others refuse its calls (`instar member gone` removes a lost peer)'
 }
 
-/** Describes the entries that are due. Entries with the same consequence and remedy share one problem. */
+/** Returns problems for the entries that are due for renewal. Entries with the same consequence and remedy share one problem. */
 export function expiryProblems(expiries: readonly ExpiryStatus[], wallMs: number): ProblemRecord[] {
   const due = expiries.filter(each => each.isDue)
   const isPast = ({ expires }: ExpiryStatus): boolean => Date.parse(expires) <= wallMs
@@ -99,7 +99,7 @@ export function expiryProblems(expiries: readonly ExpiryStatus[], wallMs: number
   })
 }
 
-/** Reports trust documents that are missing, or invalid after a key rotation. These have no date, so they are not in the list. */
+/** Reports trust documents that are missing, or invalid after a key rotation. These have no expiry date, so `expiriesOf` does not list them. */
 export function unsignedProblems(trusted: TrustState, { log }: Readonly<PeerState>): string[] {
   if (log.length === 0 || freshUntilMs(trusted) > 0 || lacksRevocations(trusted)) return []
   const roles = rolesToSign(trusted, 0)

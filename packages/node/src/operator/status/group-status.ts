@@ -25,7 +25,10 @@ export function limitsOf(state: Readonly<PeerState>, now: Now): PeerStatus['limi
   })
 }
 
-/** Reports the groups that lost members have stopped, and a program here that does not catch up (R18). */
+/**
+ * Reports each group in which so many members are unreachable that no member may upgrade. Also reports if this peer's program does not
+ * catch up with its cluster (R18).
+ */
 export function groupProblems(state: Readonly<PeerState>, now: Now, { isOwnOnly = false } = {}): string[] {
   const view = slotViewOf(state, now)
   if (view === undefined) return []

@@ -56,7 +56,7 @@ export function heldBackProblems(state: Readonly<PeerState>, now: Now, { isOwnOn
   ]
 }
 
-/** Adds the words and the remedies to a problem. */
+/** Converts a problem of the core to a record for the status, with its message and its remedies. */
 export function toRecord(state: Readonly<PeerState>, problem: Problem): ProblemRecord {
   const { code, version, endsByItself = false } = problem
   const { text, remedies } = adviceHere(state, problem)
@@ -70,7 +70,7 @@ function isHeldBackHere(state: Readonly<PeerState>, version: number, now: Now): 
   return gate?.gate === 'schedule' && gate.cause.kind !== 'failures' && gate.cause.kind !== 'peers'
 }
 
-/** Reports each bundle that no other peer sends, with the command that adds it. */
+/** Reports each bundle whose download makes no progress, with the command that uploads it by hand. */
 export function bundleProblems(
   state: Readonly<PeerState>,
   fetches: ReadonlyMap<string, FetchProgress>
@@ -87,7 +87,7 @@ export function bundleProblems(
   })
 }
 
-/** Reports the live peers that make no progress: those for which this peer waits, and those whose machine needs a person. */
+/** Reports live peers that make no progress: those that this peer waits for, or else those with a local problem that their operator must fix. */
 export function stuckPeerProblems(
   state: Readonly<PeerState>,
   now: Now,
@@ -106,7 +106,10 @@ export function stuckPeerProblems(
   })
 }
 
-/** Returns the live members of this channel whose machine needs a person, sorted by id. Returns none if their share is not noticeable. */
+/**
+ * Returns the live members of this channel that a local problem blocks, such as a full disk, sorted by id. Returns none if they are fewer
+ * than `noticeableShare` of the members.
+ */
 function findBlockedMembers(state: Readonly<PeerState>, cohorts: readonly Cohort[]) {
   const members = cohorts.filter(each => each.isAdmitted && each.isLive && isOfOwnChannel(state, each.announcement))
   const blocked = members.filter(each => findBlock(each.announcement) !== undefined).flatMap(each => each.entries)
@@ -115,15 +118,18 @@ function findBlockedMembers(state: Readonly<PeerState>, cohorts: readonly Cohort
 }
 
 function findBlock({ peer, versions }: Announcement) {
-  // Behind a closed gate, a peer announces the reason of that gate.
+  // Skip versions that wait at a gate. For those, the announced reason describes the gate, and not a local problem.
   const problems = versions.filter(each => each.wait === undefined).flatMap(announcedProblems)
   const problem = problems.find(each => isBlocking(each.code))
   return problem && { ...problem, peer }
 }
 
-/** Reports a roll-out that has failed, or that an inconclusive result holds. Every peer reports it, even one that has committed the version. */
+/**
+ * Reports a roll-out that has failed at other peers, or that an inconclusive result has paused. Every peer reports it, even one that has
+ * committed the version.
+ */
 function troubleElsewhere(state: Readonly<PeerState>, version: number, now: Now): ProblemRecord[] {
-  // The peers that wait for an update of Instar report its failures.
+  // Skip updates of Instar here, because the peers that wait for an update already report its failures.
   if (isOffPath(state, version) || updateAt(state.log, version) !== undefined) return []
   const failed = alarmingFailures(state, version, now)
   const inconclusive = haltOrForkOf(state, version) === undefined ? pausingPeers(state, version, now) : []
@@ -140,7 +146,10 @@ function troubleElsewhere(state: Readonly<PeerState>, version: number, now: Now)
   )
 }
 
-/** Keeps another peer's reason from posing as this peer's advice, which has its own sentences and marks commands with backticks. */
+/**
+ * Removes backticks and sentence breaks from another peer's reason. Otherwise that peer could forge text that looks like this peer's own
+ * advice and commands.
+ */
 function announcedClause(reason = 'no cause is known'): string {
   return toClause(reason).replaceAll('`', "'").replaceAll('. ', '; ')
 }

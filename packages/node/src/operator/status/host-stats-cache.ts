@@ -33,7 +33,7 @@ export class HostStatsCache {
     return { ...stats, uptimeMs: stats.uptimeMs + this.#init.now() - this.#updatedAtMs }
   }
 
-  /** Polls every second again. Call it when anything other than a call may have changed the statistics. */
+  /** Resumes polling once a second. Call it when anything other than a call may have changed the statistics. */
   wake(): void {
     this.#busyAtMs = this.#init.now()
   }

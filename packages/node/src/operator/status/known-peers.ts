@@ -69,7 +69,7 @@ export function surveyPeers(
   const lookUp = (peers: readonly string[]) => peers.flatMap(peer => roster.get(peer) ?? [])
   const neighbours = lookUp([...connected])
 
-  // A small network is listed in the roster's order, which does not change with the cohorts.
+  // In a small network, list the peers in the roster's order, so that the order stays stable when the cohorts change.
   const candidates = new Set([
     ...(roster.size <= namedMax ? roster.values() : []),
     ...lookUp([...awaited].slice(0, namedMax)),
@@ -192,7 +192,7 @@ export function pageOfPeers(
   return { peers, ...defined({ next: start + limit < ids.length ? page.at(-1) : undefined }) }
 }
 
-/** The pages of one list share a sort. Otherwise a whole list would take quadratic time. */
+/** Caches the sorted peer ids between the pages of one listing. Sorting again for each page would take quadratic time. */
 const lastSorts = new WeakMap<PeerState['roster'], { readonly ids: readonly string[]; readonly untilMonoMs: number }>()
 const sortKeptMs = 2000
 
@@ -206,7 +206,7 @@ function listSortedIds(roster: PeerState['roster'], { monoMs }: Now, isFirstPage
 
 type Names = Pick<MemberDetails, 'nameOf'>
 
-/** Adds the names to a list of peers. The members of a private network announce none, and give them only to support members. */
+/** Adds the members' names to a list of peers. In a private network, announcements contain no names, and only support members can request them. */
 export function withNames<List extends { peers: NeighbourStatus[] }>(list: List, names: Names): List {
   return { ...list, peers: list.peers.map(each => ({ ...each, ...defined({ name: names.nameOf(each.peer) }) })) }
 }
@@ -222,7 +222,10 @@ function briefly(peer: NeighbourStatus): NeighbourStatus {
   return { ...peer, versions }
 }
 
-/** Returns what an announced version says about failures and waits. A peer that has not heard of a resume still has its old report. */
+/**
+ * Returns the failure and wait flags of an announced version. A failure counts as excused if a signed resume covers it, even if the
+ * announcing peer has not received that resume yet.
+ */
 export function marksOf(
   { resumed }: Readonly<PeerState>,
   announced: ShownVersion

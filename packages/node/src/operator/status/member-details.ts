@@ -23,22 +23,25 @@ export interface MemberDetailsInit {
 }
 
 const storeKey = 'names-of-members'
-/** A name can change only at a start of its peer, so it is valid for one epoch. */
+/** The stored names of members, each with the epoch in which it is valid. A name can change only when its peer restarts, which begins a new epoch. */
 const storedSchema = z.array(z.tuple([z.string(), z.object({ name: z.string(), epoch: z.int() })]))
 const retry = { retryMinMs: 500, retryMaxMs: 300_000 }
 const askedAtOnce = 8
-/** The dashboard repeats its question. An answer without output is reused only briefly, because the output may be on its way. */
+/**
+ * How long a response without program output is cached, because the dashboard polls. The time is short, because the output may become
+ * available soon.
+ */
 const reuseMs = 2000
 
 /**
- * Asks other members for what only support members and authors get: their output, and in a private network their names. Names are stored,
- * so that an absent member keeps its name.
+ * Requests the details that only support members and authors may read from other members: their failure output and, in a private network,
+ * their names. Names are stored, so that an offline member is still shown by name.
  */
 export class MemberDetails {
   readonly #init: MemberDetailsInit
   #names = new Map<string, { readonly name: string; readonly epoch: number }>()
   readonly #answers = new WeakMap<Announcement, { readonly details: Details; readonly atMs: number }>()
-  /** The failed attempts to get a name. Each new announcement of the member starts them afresh. */
+  /** The failed attempts to fetch a member's name, for the backoff. Each new announcement of the member resets them. */
   readonly #attempts = new WeakMap<Announcement, { readonly count: number; readonly nextMs: number }>()
   #isSaved = true
   #isRunning = false
@@ -56,7 +59,7 @@ export class MemberDetails {
     this.changed()
   }
 
-  /** Call it together with the stop of the sync, which ends the open questions. */
+  /** Stops fetching names. Stop the sync at the same time, because that aborts the open requests that this method waits for. */
   async stop(): Promise<void> {
     this.#isRunning = false
     clearTimeout(this.#timer)
@@ -73,7 +76,7 @@ export class MemberDetails {
     return this.mayRead() ? this.#names.get(peer)?.name : undefined
   }
 
-  /** Returns the details of the peer that has made an announcement, or undefined if that peer does not answer. */
+  /** Returns the details of the peer that has made an announcement, or undefined if that peer does not respond. */
   async ask(announcement: Announcement, { isUp = true } = {}): Promise<Details | undefined> {
     const known = this.#answers.get(announcement)
     const isComplete = known?.details.shared?.output !== undefined
@@ -84,7 +87,10 @@ export class MemberDetails {
     return details
   }
 
-  /** Notes that the roster or the support members may have changed. The pause before the next look grows with the roster. */
+  /**
+   * Schedules a refresh of the names. Call it when the roster or the support members may have changed. The delay grows with the size of the
+   * roster.
+   */
   changed(pauseMs = 50): void {
     const { credentials, engine } = this.#init
     if (this.#timer !== undefined || !this.#isRunning || !credentials.isPrivate()) return
@@ -145,7 +151,7 @@ export class MemberDetails {
     await this.#init.store
       .writeValue(storeKey, Buffer.from(JSON.stringify([...this.#names])))
       .catch((thrown: unknown) => {
-        // After a restart, the peer asks the members again.
+        // A failed write is harmless, because the peer requests the names again after a restart.
         this.#init.log.warn({ cause: messageOf(thrown) }, 'could not store the names of members')
       })
   }

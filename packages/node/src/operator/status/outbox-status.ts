@@ -1,7 +1,10 @@
 import { plural, shortPeer, toClause } from '@instar/core'
 import type { DeadLetterStats, OutboxStats, StalledCall } from '@instar/simulator-runtime/host'
 
-/** A receiver restarts or upgrades on an ordinary day. So a stalled call is only a warning until it has waited this long. */
+/**
+ * A stalled call is a warning until it has waited this long, and a problem afterwards. Shorter stalls are normal, for example while the
+ * receiver restarts or upgrades.
+ */
 const stalledMsMax = 3_600_000
 
 /** Converts a queued call or a dead letter to the form that the control API returns. */
@@ -49,7 +52,7 @@ function stalledWords({ id, peer, method, lastError, reason, waiting }: StalledC
   return `The outbox holds ${plural(waiting, 'call')} for peer ${shortPeer(peer)}, because a call of ${method} gets \`${lastError}\`: ${toClause(reason)}. ${next} \`instar service outbox --remove ${id}\` makes that call a dead letter.`
 }
 
-/** Returns the problems of the dead-letter queue by their codes. Declined and removed calls raise none. */
+/** Returns the problems of the dead-letter queue by their codes. Calls that a receiver has declined or the operator has removed are not a problem. */
 export function deadLetterProblems(stats: DeadLetterStats | undefined): Record<string, string> {
   const { undelivered = 0, discarded = 0 } = stats ?? {}
   return {

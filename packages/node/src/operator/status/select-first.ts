@@ -1,4 +1,4 @@
-/** Returns the first `count` items in the order of a stable sort. For a few of many items, it needs about one comparison for each item. */
+/** Returns the first `count` items in stable sort order, without sorting all of them. If `count` is small, it needs about one comparison per item. */
 export function selectFirst<Item extends object>(
   items: Iterable<Item>,
   count: number,

@@ -3,10 +3,13 @@ import type { Details, SharedOutput } from '@instar/network'
 import type { Why } from '../schema/why.js'
 import type { MemberDetails } from './member-details.js'
 
-/** An answer has room for this many reasons. */
+/** The maximum number of reasons in one response to a support member. */
 const reasonsMax = 16
 
-/** Returns the whole reasons of this peer, the last lines of its failed program and the errors of its class, for a support member. */
+/**
+ * Builds what this peer shares with a support member: the full texts of its reasons, the last lines of its failed program, and the errors
+ * of its class.
+ */
 export function sharedOutputOf(
   state: Readonly<PeerState>,
   output: Why['output'],
@@ -26,7 +29,10 @@ export function sharedOutputOf(
   }
 }
 
-/** If another peer reports trouble or the results of its tests, adds the output that it shares with this one, or says why there is none. */
+/**
+ * Adds another peer's shared output to its `instar why` report, if that peer announces a problem or test results. If the output is
+ * unavailable, the report says why.
+ */
 export async function withSharedOutput(
   why: Why,
   { roster }: Readonly<PeerState>,
@@ -57,7 +63,7 @@ function noOutputWords(mayRead: boolean, details: Details | undefined): string {
   const where = 'For the full error, run `instar why` at that peer'
   if (!mayRead) return `Only support members may read the output of other peers. ${where}.`
   if (details === undefined) return `That peer does not respond now. ${where}, or try again here when it is back.`
-  // A peer gives its name to every support member.
+  // A peer sends its name to every support member. A missing name therefore means that it does not recognise this peer as one.
   if (details.name === undefined)
     return `That peer does not know yet that this one is a support member. ${where}, or try again here later.`
   return `That peer does not share its output. ${where}, or restart it with --set shareOutput=true.`

@@ -7,19 +7,22 @@ interface Claim {
   readonly isMember: boolean
 }
 
-/** The text to show for each known peer. Every command asks for all names, and they change seldom, so the last result is kept. */
+/**
+ * Computes the display name of each known peer. The last result is cached, because every `instar` command requests all names, and they
+ * seldom change.
+ */
 export class ShownNames {
   readonly #claims: Claim[] = []
   #shown: Readonly<Record<string, string>> | undefined
 
-  /** Returns the current texts by id. The result is the same object until a peer, a name or an admission changes. */
+  /** Returns the display names by peer id. The result is the same object until a peer, a name or an admission changes. */
   list(state: Readonly<PeerState>, now: Now, details: Pick<MemberDetails, 'nameOf'>): Readonly<Record<string, string>> {
     let count = 0
     for (const entry of state.roster.values()) {
       const { peer, name = details.nameOf(peer) } = entry.announcement
       this.#compare(count++, peer, isAdmitted(state, entry, now), name)
     }
-    // This peer comes last, so a shorter roster also differs.
+    // Compare this peer last. If the roster has shrunk, this peer then moves to another index, which invalidates the cache.
     this.#compare(count++, state.config.peer, true, state.config.name)
     this.#claims.length = count
     return (this.#shown ??= toShownNames(this.#claims))
@@ -33,7 +36,10 @@ export class ShownNames {
   }
 }
 
-/** Any peer can announce any name. So the end of the id follows the name, unless the peer is admitted and the only one with this name. */
+/**
+ * Builds the display names. Any peer can announce any name, so the end of its id is appended, unless it is admitted and the only peer with
+ * that name.
+ */
 function toShownNames(claims: readonly Claim[]): Record<string, string> {
   const isShared = new Map([['', true]])
   for (const { name } of claims) isShared.set(name, isShared.has(name))

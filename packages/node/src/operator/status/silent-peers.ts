@@ -19,7 +19,7 @@ import { countEntries, splitIntoCohorts, type Cohort } from './cohorts.js'
 // The status reports a silent peer if this peer is waiting for it. Other silent peers are reported only if there are many, because some
 // machines are always down in a large network.
 
-/** Silent or blocked peers that hold up nothing are reported only if they make up at least this fraction of the admitted peers. */
+/** Silent or blocked peers that delay no upgrade are reported only if they make up at least this fraction of the admitted peers. */
 export const noticeableShare = 0.01
 
 /** Whether a peer has been silent for longer than a quick restart takes. Only then is its silence a problem. */

@@ -184,7 +184,7 @@ export class StatusReporter {
     return withNames(statusOf(engine.state, sources, readNow()), init.details)
   }
 
-  /** Returns the versions of the status without counting the other peers, which takes time in a large network. */
+  /** Returns only the status's list of versions. It does not count the other peers, because that is slow in a large network. */
   ownVersions(): PeerStatus['versions'] {
     return describeVersions(this.#init.engine.state, this.#versionSources(), readNow())
   }
@@ -199,7 +199,10 @@ export class StatusReporter {
     }
   }
 
-  /** A program writes without the peer, so no write of the peer may fail. Yet a full disk excuses its errors, and prolongs its trial. */
+  /**
+   * Reports a full disk under a program. The program writes its own files, so the peer may see no failed write. The operator must still
+   * know, because a full disk exempts the program's errors and prolongs its trial.
+   */
   #fullDiskProblem(): string | undefined {
     const { dataWatch, driver, stateDirectory } = this.#init
     if (!dataWatch.isDiskFull || driver.lastServed()?.plan.object.program === undefined) return undefined
@@ -213,7 +216,7 @@ export class StatusReporter {
       found.push(...volumes.listSetAside())
       return found.length === 0 ? undefined : found
     } catch (error) {
-      // The operator needs the rest of the status most when the disk fails.
+      // Do not throw, because the operator needs the rest of the status especially when the disk fails.
       this.#init.log.warn({ err: error }, 'could not list the data that is set aside')
       return undefined
     }
@@ -245,7 +248,7 @@ export class StatusReporter {
   }
 
   pause(version: number | undefined, pauseMs: number): void {
-    // A switch without a pause must not hide the pause of the rollback before it.
+    // Do not overwrite a recorded pause with zero. A switch without a pause would otherwise hide the pause of an earlier rollback.
     if (version !== undefined && (pauseMs > 0 || !this.#pausesMs.has(version))) this.#pausesMs.set(version, pauseMs)
   }
 

@@ -1,4 +1,4 @@
-// The phrases for parts of a status. The command line prints them, and the dashboard gets them through the control API.
+// Formats parts of a peer's status as text. The command line prints these texts, and the dashboard gets them through the control API.
 import {
   downloadWords,
   durationWords,
@@ -15,16 +15,19 @@ import {
 } from '@instar/core'
 import type { PeerStatus, VersionStatus } from '../schema/status.js'
 
-/** Describes a committed version that the peer still judges. */
+/** The text for a committed version that has had too few calls for a verdict, so that the peer still monitors it. */
 export const untestedWords = 'no call has tested it yet, or too few for a verdict'
 
-/** Describes the progress of a version at this peer, and why it waits. Empty if its state says it all. */
+/** Describes the progress of a version at this peer, and why it waits. Empty if there is nothing to add to the name of its state. */
 export function versionWords({ phase, reason, code, progress, trial }: VersionStatus): string {
   const parts = [progressWords(progress), trial && trialSummary(trial), detailOf({ phase, reason, code })]
   return parts.filter(text => text !== undefined).join(': ')
 }
 
-/** The core stops a version that waits for an approval like a halted one. Users see it as waiting. */
+/**
+ * Returns the phase to show to users. The core uses `halted` also for a version that is skipped or awaits approval; users see `superseded`
+ * or `waiting` instead.
+ */
 export function phaseForUsers({ phase, code }: { readonly phase: Phase; readonly code?: string | undefined }): Phase {
   if (phase === 'halted' && code === 'skipped') return 'superseded'
   return phase === 'halted' && code === 'approval' ? 'waiting' : phase
@@ -32,7 +35,10 @@ export function phaseForUsers({ phase, code }: { readonly phase: Phase; readonly
 
 type AnnouncedWait = Pick<Announcement['versions'][number], 'version' | 'reason' | 'wait'>
 
-/** Whether a member's last announcement names a wave that has passed since. In a large network, members do not announce each new wait. */
+/**
+ * Whether a member's last announcement says that it waits for a wave that has since committed. That can happen in a large network, where
+ * members do not announce each new wait.
+ */
 export function isWaitOutdated(
   { roster, announced, config }: Readonly<PeerState>,
   { version, reason, wait }: AnnouncedWait
@@ -43,12 +49,12 @@ export function isWaitOutdated(
   )
 }
 
-/** Returns the reason that a member has announced, or general words if that reason is outdated. */
+/** Returns the reason that a member has announced, or a generic text if that reason is outdated. */
 export function currentReason(state: Readonly<PeerState>, announced: AnnouncedWait): string | undefined {
   return isWaitOutdated(state, announced) ? 'it waits for its wave' : announced.reason
 }
 
-/** Returns the text beside a state. Undefined if the state says it all. */
+/** Returns the detail that is shown next to a version's state, such as the reason for a wait. Undefined if there is nothing to add. */
 export function detailOf({
   phase,
   reason,
@@ -68,7 +74,7 @@ export function supersededWords(log: VersionLog, version: number, channel?: stri
 }
 
 function progressWords(progress: VersionStatus['progress']): string | undefined {
-  // The stages of a switch or a rehearsal are internal names, so they appear only with a count.
+  // Show a stage of a switch or a rehearsal only together with a count, because its internal name alone means nothing to users.
   if (progress?.done === undefined) return progress?.stage === 'downloading' ? progress.stage : undefined
   const { stage, done, total, bytes, share, leftMs } = progress
   if (stage === 'downloading') return downloadWords(progress)
@@ -82,7 +88,7 @@ function progressWords(progress: VersionStatus['progress']): string | undefined 
   ].join(', ')
 }
 
-/** Counts the calls and errors of a trial. */
+/** Formats the numbers of calls and errors in a trial. */
 export function trialSummary({ calls, errors, answered, answeredMin }: NonNullable<VersionStatus['trial']>): string {
   if (calls === 0) return 'no calls yet'
   const enough = answered >= answeredMin ? '' : ` (${answered} of ${answeredMin} required successes)`

@@ -73,15 +73,15 @@ import { runsShown, shownVersions } from './updates-shown.js'
 import { awaitedApprovalOf } from './approval-shown.js'
 import { toProblems, type ProblemRecord } from '../schema/problem.js'
 
-/** The fields that the status takes over unchanged. */
+/** The fields that are copied into the status unchanged. */
 type OwnFields = 'network' | 'reach' | 'trust' | 'clock' | 'admission' | 'expiries' | 'audit'
 type ServiceFields = 'endpoints' | 'programLimits' | 'warnings' | 'setAside' | 'callsPerVersion'
 
 /** The status data that comes from outside the core. */
 export interface StatusSources extends Readonly<Pick<PeerStatus, OwnFields | ServiceFields>>, StageDetail {
-  /** Whether to leave out the problems that other members cause, and that only the authors can end. */
+  /** Whether to leave out the problems that other members cause, and that only the authors can fix. */
   readonly isOwnOnly: boolean
-  /** Whether the members of a private network take this peer for a stranger. */
+  /** Whether the members of a private network reject this peer as a non-member. */
   readonly isRefused: boolean
   readonly addresses: readonly string[]
   readonly contacts: Contacts
@@ -155,7 +155,7 @@ export function statusOf(state: Readonly<PeerState>, from: StatusSources, now: N
     versions: describeVersions(state, from, now, spread),
     needed,
     ...defined({
-      // The search reads all members, and finds only one that is at least two versions behind.
+      // Run the search only if some member is at least two versions behind. It scans all members, and would otherwise find nothing.
       keeps: cohorts.some(each => each.announcement.floor < state.running - 1) ? keptForMember(state) : undefined
     }),
     host: {
@@ -212,7 +212,7 @@ function versionStatus(
   const announced = listed?.versions.find(each => each.version === version)
   const local = localStopOf(state, version)
   const stop = local?.scope === 'unapproved' ? undefined : local
-  // The policy stops no upgrade that has begun.
+  // Show a hold or policy rule only while it still has an effect. The policy does not stop an upgrade that has already begun.
   const isPending = isAhead(state, progress) && phase !== 'committed'
   const isInForce = phase !== 'superseded' && (isPending || (phase === 'trial' && stop?.scope === 'version'))
   return {
@@ -238,7 +238,10 @@ function versionStatus(
   }
 }
 
-/** Returns a version's phase and reason for users. The core keeps a replaced version as committed for as long as it serves its callers. */
+/**
+ * Returns the phase and reason of a version as users see them. For example, a replaced version is shown as superseded, although the core
+ * keeps it as committed while it serves callers.
+ */
 export function shownPhase(
   state: Readonly<PeerState>,
   { version, phase, reason, cause, skippedFor, pastFailure }: VersionProgress
@@ -249,7 +252,7 @@ export function shownPhase(
   }
   const { log, running } = state
   const failure = isDownWithOld(state, version) ? cause : undefined
-  // The reason names an approval, which the peer would refuse behind a version that it cannot skip.
+  // If the version waits for an approval that the peer would refuse, show why instead. An example is an earlier version that cannot be skipped.
   const obstacle = reasonCodeOf(reason) === 'approval' ? obstacleToApproval(state, version) : undefined
   const replaced =
     phase === 'committed' && version < running ? supersededWords(log, version, ownChannel(state)) : undefined

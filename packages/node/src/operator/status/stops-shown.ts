@@ -98,7 +98,10 @@ function missingUpgrades(state: Readonly<PeerState>): ProblemRecord[] {
     })
 }
 
-/** The operator has chosen to wait for the channel. The wait is a problem once the peer misses newer releases. */
+/**
+ * After a change of channel, a peer may have to wait for a suitable release. That is the operator's choice, so it is a problem only once
+ * the peer misses newer releases.
+ */
 function missedReleases(state: Readonly<PeerState>): ProblemRecord[] {
   const [wait, channel] = [channelWaitOf(state), ownChannel(state)]
   if (wait === undefined || (newestOf(state.log, channel) ?? 0) < state.running) return []

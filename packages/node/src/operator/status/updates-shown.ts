@@ -1,4 +1,5 @@
-// Every peer passes the version of an update at once. Users must see how far the installation of its release has come instead.
+// An update of Instar changes no class, so every peer advances past its version number immediately. The status must instead show the
+// progress of installing that release of Instar.
 
 import {
   committedRelease,
@@ -39,8 +40,9 @@ export function shownVersions(state: Readonly<PeerState>): VersionProgress[] {
     const passed = shown.get(version)
     const createdMs = Date.parse(entryOf(state.log, version).descriptor.createdAt)
     if (!pending.includes(update)) {
-      // The release is installed, even if an earlier version of the service keeps the peer from passing this one.
-      // A multi-version upgrade can pass it too, and commits it only at the end of its trial.
+      // This release of Instar is installed, so show its version as committed. That holds even if an earlier version of the service keeps
+      // the peer from advancing to it.
+      // It also holds if a multi-version upgrade includes the version, and would commit it only at the end of its trial.
       const isWalkedOver = passed !== undefined && ['known', 'introduced', 'waiting'].includes(passed.phase)
       if ((version > state.running || isWalkedOver) && supersederOf(state.log, version) === undefined)
         shown.set(version, newProgress(version, 'committed', passed?.sinceWallMs ?? createdMs))
@@ -53,15 +55,18 @@ export function shownVersions(state: Readonly<PeerState>): VersionProgress[] {
   return [...shown.values()].sort((a, b) => a.version - b.version)
 }
 
-/** Returns the versions that another peer announces. For an update, it has the progress of the installation, unless that is over. */
+/**
+ * Returns the versions that another peer announces. For an update of Instar, the entry shows the progress of the installation, unless that
+ * has finished.
+ */
 export function announcedVersions(log: VersionLog, announced: AnnouncementContent): AnnouncementContent['versions'] {
   const { versions, updates } = announced
-  // A peer lists a committed version only to report trouble of the service.
+  // Keep committed entries even for an update, because a peer announces a committed version only to report a problem of its service.
   const ofService = versions.filter(({ version, phase }) => phase === 'committed' || !updateAt(log, version))
   return [...ofService, ...(updates?.versions ?? [])]
 }
 
-/** Whether a member takes part in the roll-out of a version. One without a service takes only updates of Instar. */
+/** Whether a member takes part in the roll-out of a version. A member without a service takes part only in updates of Instar. */
 export function takesPart(log: VersionLog, announced: AnnouncementContent, version: number): boolean {
   return (
     (hasService(announced) || updateAt(log, version) !== undefined) &&
@@ -69,13 +74,16 @@ export function takesPart(log: VersionLog, announced: AnnouncementContent, versi
   )
 }
 
-/** Returns the field `runs` of a status. */
+/** Returns the status field `runs`, the version whose code serves calls. It is omitted if it equals `running`. */
 export function runsShown(log: VersionLog, running: number, instar: string): { runs?: number } {
   const runs = versionInUse(log, running, instar)
   return runs === running ? {} : { runs }
 }
 
-/** If a version is an update, returns an announcement whose list of versions has only that update. */
+/**
+ * If the version is an update of Instar, returns a copy of the announcement that lists only the progress of that update. Otherwise it
+ * returns the announcement unchanged.
+ */
 export function withUpdate<Content extends AnnouncementContent>(
   log: VersionLog,
   announced: Content,
@@ -85,7 +93,7 @@ export function withUpdate<Content extends AnnouncementContent>(
   return update ? { ...announced, versions: [updateProgressIn(announced, { ...update, version })] } : announced
 }
 
-/** Whether a version is an update, and a newer release has been published. Its failures and its halt then need no person. */
+/** Whether a version is an update of Instar that a newer update has followed. Its failures and its halt then need no attention from a person. */
 export function isOutdatedUpdate(log: VersionLog, version: number): boolean {
   return updateAt(log, version) !== undefined && publishedUpdates(log).at(-1)?.version !== version
 }

@@ -1,7 +1,7 @@
 import { toDatabaseBinding, type PeerState, type StateMeta } from '@instar/core'
 import type { ConfigValues } from '@instar/simulator-runtime'
 
-/** Says what it means that a peer has no sandbox, and what to do. Returns nothing if the peer has one. */
+/** Returns a warning about the risks of running without a sandbox, with the remedy. The list is empty if the peer has a sandbox. */
 export function sandboxWarnings(whyNoSandbox: string | undefined): string[] {
   if (whyNoSandbox === undefined) return []
   return [
@@ -29,7 +29,10 @@ export function sharedDatabaseWarnings(values: ConfigValues): string[] {
     )
 }
 
-/** Warns from an exact rollback until a later attempt is committed. Some software then trusts the outdated files of its first attempt. */
+/**
+ * Warns that an exact rollback has left the newer version's changes in the data, until a later attempt is committed. On a second attempt,
+ * some software trusts the outdated files from the first one.
+ */
 function tracesWarning(
   { host, oldStates = [] }: Readonly<PeerState>,
   { from, to, added }: NonNullable<StateMeta['traces']>

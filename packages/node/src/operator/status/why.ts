@@ -194,7 +194,10 @@ function blockedWords(state: Readonly<PeerState>, { version, phase, reason }: Ve
   return undefined
 }
 
-/** Replaces the sample of peers in a schedule's decision by all of these peers, so that one `instar member revoke --blocking` excludes them. */
+/**
+ * A schedule's decision lists only a sample of the peers that it waits for. This function lists all of them, so that one `instar member
+ * revoke --blocking` can exclude them.
+ */
 function withAllPeers(state: Readonly<PeerState>, progress: VersionProgress, gate: GateState, now: Now): GateState {
   if (gate.open || gate.rule !== 'R15' || progress.schedule?.decision !== 'wait') return gate
   return { ...gate, waitsFor: waitedForBySchedule(state, progress, now) }
@@ -202,7 +205,7 @@ function withAllPeers(state: Readonly<PeerState>, progress: VersionProgress, gat
 
 function gateReason(gate: GateReason['gate'], state: GateState, progress: VersionProgress, limit: number): GateReason {
   if (state.open) return { gate, open: true, reason: 'open', waitsForCount: 0, waitsFor: [] }
-  // The `settled` check has its own, shorter interval.
+  // Omit the schedule's next evaluation time while the `settled` check is the cause, because that check polls at its own, shorter interval.
   const isScheduled = gate === 'schedule' && reasonCodeOf(state.why) !== 'unsettled'
   const lookAgainAtMs = (isScheduled ? progress.schedule?.lookAgainAtMs : undefined) ?? Infinity
   return {

@@ -7,7 +7,7 @@ export interface Answer {
   readonly body: unknown
 }
 
-/** Sends one request over the unix socket, and returns the JSON answer. String and byte bodies are sent unchanged, and other bodies as JSON. */
+/** Sends one request over the unix socket, and returns the JSON response. String and byte bodies are sent unchanged, and other bodies as JSON. */
 export async function ask(
   { socketPath, authorization }: ControlAccess,
   method: string,

@@ -1,5 +1,6 @@
-// Decides which removals stay in the admission document, and which go to pages (§5). Releases before 0.5.0 read only the document. So it
-// gets the revocations that it already has, then further revocations, and then gone members, the newly declared ones first.
+// Decides which removals (revocations and gone members) stay in the admission document, and which overflow to its pages (§5). Releases
+// before 0.5.0 read only the document, so it is filled by priority. First come the revocations that it already lists, then further
+// revocations, and then gone members, with the newly declared ones first.
 
 import {
   admissionPagesMax,
@@ -23,7 +24,7 @@ import {
 import type { TrustState } from '../../trust/state.js'
 import { cannotPropose } from '../register.js'
 
-/** The fields of an admission change that add or end removals. */
+/** The fields of an admission change that remove peers or certificates, or that undo such a removal. */
 interface RemovalChange {
   readonly revoke?: readonly string[]
   readonly forget?: readonly string[]
@@ -40,19 +41,29 @@ export interface AdmissionLayout {
 
 type BuildBody = (removals: readonly Removal[]) => JsonObject
 
-/** Even 16 signatures leave this much of their reserved bytes unused. So the link fits into a document that is already full. */
+/**
+ * The extra bytes that an admission document may use for the link to its pages. They come from the space reserved for signatures, which
+ * even 16 signatures do not fill. So the link fits into a document that is already full.
+ */
 export const linkBytesMax = 384
-/** Gone members leave this much room, so that a command or a peer of 0.4.0 can still publish about 60 revocations. */
+/**
+ * Entries for gone members must leave this many bytes of the document free. Instar 0.4.0 cannot create pages, and can use this space to
+ * publish about 60 revocations.
+ */
 const spareBytes = 4096
 const bytesMax = bodyBytesMax('admission')
 
-/** Lays out the removals after a change. Missing pages stay linked, so that they block no revocation. @throws InstarError BadInput */
+/**
+ * Applies a change, and splits the resulting removals between the admission document and its pages. Pages that this peer lacks stay linked,
+ * so a missing page does not prevent a revocation.
+ * @throws InstarError BadInput
+ */
 export function layOutAdmission(trusted: TrustState, change: RemovalChange, build: BuildBody): AdmissionLayout {
   const document = unpagedAdmission(trusted)
   const { exclude = [], forget = [], readmit = [], forgetPages = [] } = change
   const onlyRevokes = exclude.every(isRevocation) && forget.length + readmit.length + forgetPages.length === 0
   if (onlyRevokes) {
-    // 0.4.0 builds the same body, so its command can sign this proposal too.
+    // Instar 0.4.0 builds the same body for this change, so a signer with that release can sign the proposal too.
     const body = build([...applyChange(listRemovals(document), change), ...(document.links ?? []).map(toLinkEntry)])
     if (canonicalBytes(body).byteLength <= bytesMax) return { body, pages: trusted.paged?.listed ?? [] }
   }
@@ -73,7 +84,7 @@ export function layOutAdmission(trusted: TrustState, change: RemovalChange, buil
   return { body: build([...inside, toLinkEntry({ hash: pages[0].hash, hasRevocations })]), pages }
 }
 
-/** Returns the removals after a change, the new ones first. */
+/** Returns the list of removals after a change, with the new removals first. */
 function applyChange(before: readonly Removal[], change: RemovalChange): Removal[] {
   const { revoke = [], exclude = [], forget = [], readmit = [] } = change
   const next = new Map([...exclude, ...revoke].map(each => [toKey(each), each]))
@@ -89,7 +100,7 @@ function toKey(removal: Removal): string {
 
 function chooseInside(all: readonly Removal[], wasInside: (removal: Removal) => boolean, build: BuildBody): Removal[] {
   const link = toLinkEntry({ hash: '0'.repeat(64), hasRevocations: true })
-  // Measure with the longest number, because a further digit must not push a revocation out later.
+  // Measure with the longest possible document number. Otherwise a later number with one more digit could push a revocation out of the document.
   const measure = (removals: readonly Removal[]) =>
     canonicalBytes({ ...build([...removals, link]), version: Number.MAX_SAFE_INTEGER }).byteLength
   if (measure([]) > bytesMax + linkBytesMax)
@@ -112,13 +123,16 @@ function chooseInside(all: readonly Removal[], wasInside: (removal: Removal) => 
       if (room < 0) break
       inside.push(each)
     }
-    // A list also needs room for its path, its hash and its length.
+    // The estimate above ignores the list's path, hash and length. Drop entries until the measured size fits.
     while (inside.length > countBefore && measure(inside) > limit) inside.pop()
   }
   return inside
 }
 
-/** Leaves each removal on its page, and adds new ones to the first page. So peers usually fetch only that page. */
+/**
+ * Keeps each existing removal on its page, and adds new removals to the first page. After a change, peers then usually need to fetch only
+ * the first page.
+ */
 function fillPages(
   removals: readonly Removal[],
   before: readonly AdmissionPage[],

@@ -51,7 +51,7 @@ const changeSchema = z.strictObject({
   exclude: z.array(exclusionSchema).exactOptional(),
   /** Ids of peers whose exclusion ends. */
   readmit: z.array(z.string()).exactOptional(),
-  /** Hashes of missing pages to give up, with all that they contain. */
+  /** Hashes of missing pages to unlink. The removals that those pages contain no longer apply. */
   forgetPages: z.array(digest).exactOptional(),
   /** Tokens to add. Each replaces an earlier token with the same name. */
   tokens: z.array(tokenSchema).max(256).exactOptional(),
@@ -59,9 +59,9 @@ const changeSchema = z.strictObject({
   revokeTokens: z.array(z.string()).max(2000).exactOptional(),
   /** The complete new configurations of groups. Build them with {@link nextGroup}. */
   groups: z.array(groupConfigurationSchema).max(256).exactOptional(),
-  /** Ids of members that may read details from now on. */
+  /** Ids of members that become support members. */
   mark: z.array(peerIdText).max(256).exactOptional(),
-  /** Ids of members that lose this right. */
+  /** Ids of members that stop being support members. */
   unmark: z.array(z.string()).max(256).exactOptional()
 })
 
@@ -109,7 +109,7 @@ function nextAdmission(
     ...(tokens.length === 0 ? [] : [[tokensPath, { format: 1, tokens }] as const]),
     ...[...configurations.values()].map(each => [groupPath(each.group), { ...each }] as const)
   ]
-  // A revoked peer stops being a support member, so that `member revoke --undo` does not bring that right back unnoticed.
+  // A revoked peer also stops being a support member. Otherwise `member revoke --undo` would silently restore its support rights.
   const revokedNow = (change.exclude ?? []).flatMap(({ peer, upToEpoch }) => (upToEpoch === undefined ? peer : []))
   const removed = new Set([...(change.unmark ?? []), ...revokedNow])
   const readers = [...support, ...(change.mark ?? [])].filter(peer => !removed.has(peer))
@@ -127,14 +127,17 @@ function nextAdmission(
   })
 }
 
-/** A proposed admission document, alone and joined with its pages. */
+/** A proposed admission document: `document` is its content without the pages, and `rules` is its content merged with them. */
 interface Proposed {
   readonly document: AdmissionMetadata
   readonly rules: AdmissionMetadata
   readonly newPages: readonly AdmissionPage[]
 }
 
-/** Rebuilds the pages of a proposed document. A proposal contains only their hash, so they cannot hide an undeclared change. */
+/**
+ * Rebuilds the pages of a proposed admission document from the declared change. A proposal contains only the hash of its pages, so they
+ * cannot hide an undeclared change.
+ */
 export function rebuildPages(trusted: TrustState, change: AdmissionChange, body: JsonObject): Proposed {
   const [document, held] = [readAdmission(body), trusted.paged?.listed ?? []]
   if (document.links === undefined || isDeepStrictEqual(document.links, unpagedAdmission(trusted).links))
@@ -147,17 +150,20 @@ export function rebuildPages(trusted: TrustState, change: AdmissionChange, body:
   return { document, rules: joinPages(readAdmission(next.body), next.pages).rules, newPages }
 }
 
-/** What a proposed admission document leaves to its pages. */
+/** Describes the entries that do not fit into a proposed admission document, and are stored in its pages. */
 export interface AdmissionOverflow {
   readonly hasNewPages: boolean
   readonly hasRevocations: boolean
-  /** How many revocations move from the document to a page. Only tokens, groups and support members can take their room. */
+  /** How many revocations move from the document to a page. That happens only if tokens, groups or support members need the space. */
   readonly displacedCount: number
   /** Whether the document or a page excludes a peer with this epoch. */
   excludes(peer: string, epoch: number): boolean
 }
 
-/** Says what releases before 0.5.0 would miss of a proposed admission document. Undefined if it has no pages. */
+/**
+ * Reports which entries of a proposed admission document are in pages, which releases before 0.5.0 cannot read. Returns undefined if the
+ * document has no pages.
+ */
 export function findOverflow(
   trusted: TrustState,
   change: AdmissionChange,
@@ -180,7 +186,7 @@ function countDisplaced(trusted: TrustState, { document, rules }: Proposed): num
   ).length
 }
 
-/** Tokens may fill half of the admission document, so that there is still room to revoke peers. */
+/** Tokens may fill at most half of the admission document, so that space remains for revocations. */
 const tokensBytesMax = 32 * 1024
 
 function nextTokens(trusted: TrustState, change: AdmissionChange): readonly Token[] {

@@ -1,4 +1,5 @@
-// Compiles links to functions that convert values. A part in which nothing changes is passed on as it is, so it costs nothing.
+// Compiles links (pairs of an old and a new type) into functions that convert values. A part whose type is unchanged is passed on as it is,
+// at no cost.
 
 import type { StandardSchemaV1 } from '@standard-schema/spec'
 import type { Convert } from '../change.js'
@@ -9,32 +10,32 @@ import { createOptionFinder, hasFields, type Fields } from './values.js'
 
 /** `up` converts from the old version to the new one. */
 export type Direction = 'up' | 'down'
-/** Returns a converted value, and leaves the given one unchanged. It throws what the author's converters throw. */
+/** A function that returns a converted value without modifying its input. It rethrows errors from the author's converters. */
 export type Converter = (value: unknown) => unknown
-/** The converters of one type. */
+/** The `up` and `down` converters of one type. */
 export type Conversion = Readonly<Record<Direction, Converter>>
 
-/** The converter of a type in which nothing changes. */
+/** The converter for a type that is unchanged: it returns its input. */
 export const unchanged: Converter = value => value
 
 const sides = { up: ['old', 'new'], down: ['new', 'old'] } as const
 
-/** Compiles the links of one linker, each once. */
+/** Compiles the type pairs that one linker has found into converter functions, and caches them. */
 export class Converters {
   readonly #linker: Linker
   readonly #keepsUndeclared: boolean
   readonly #compiled = { up: new Map<Link, Converter>(), down: new Map<Link, Converter>() }
 
   /**
-   * @param use decides about the fields that a type does not declare. A stored entry keeps them, because they are data. A call loses them
-   * as under its own validator, because they can be secrets.
+   * @param use determines what happens to fields that a type does not declare. Stored entries keep them, because they are data. Calls drop
+   *   them, as their own validator would, because they can be secrets.
    */
   constructor(linker: Linker, use: 'calls' | 'stored') {
     this.#linker = linker
     this.#keepsUndeclared = use === 'stored'
   }
 
-  /** The functions that the author's code gets. */
+  /** The `convert` helper that is passed to the author's `up` and `down` functions. */
   readonly convert: Convert = {
     up: (from, to, value) => this.#between(from, to, 'up')(value),
     down: (from, to, value) => this.#between(to, from, 'down')(value)
@@ -53,7 +54,7 @@ export class Converters {
     const compiled = this.#compiled[direction]
     const known = compiled.get(link)
     if (known !== undefined) return known
-    // A recursive type needs its own converter before that exists.
+    // Register a forwarding function first, because a recursive type refers to its own converter while that is being compiled.
     compiled.set(link, value => converter(value))
     const converter = listLinks(link).some(changesValues) ? this.#create(link, direction) : unchanged
     compiled.set(link, converter)
@@ -72,10 +73,10 @@ export class Converters {
     const convert = change?.[direction]
     if (convert === undefined) return undefined
     return value => {
-      // The copy protects the original from a converter that deletes or sets a field.
+      // Pass a shallow copy, so that a converter that deletes or sets a field does not change the original.
       const converted = convert(hasFields(value) ? { ...value } : value, this.convert)
       if (!(converted instanceof Promise)) return converted
-      // The error below reports the mistake.
+      // Prevent an unhandled rejection. The error thrown below reports the mistake.
       converted.catch(() => undefined)
       throw new TypeError(`\`${direction}\` of ${change?.name} must not be asynchronous`)
     }
@@ -108,7 +109,7 @@ export class Converters {
     }
   }
 
-  /** Returns a function that makes a new object with the entries of a record, or the undeclared fields of an object. */
+  /** Returns a function that copies and converts the entries of a record, or the undeclared fields of an object, into a new object. */
   #createForUndeclared(link: Link, source: ShapeOf<'object'>, direction: Direction): (value: Fields) => Fields {
     if (source.rest === undefined && !this.#keepsUndeclared) return () => ({})
     const convertKey = this.#converter(linkOf(link, 'keys'), direction)
@@ -128,7 +129,7 @@ export class Converters {
       if (!Array.isArray(value)) return value
       const result = items.map((convert, i) => convert(value[i]))
       if (rest !== undefined) for (let i = items.length; i < value.length; i++) result.push(rest(value[i]))
-      // Some validators refuse `undefined` in the place of an absent argument.
+      // Remove trailing `undefined` items, because some validators refuse `undefined` in place of an omitted argument.
       while (result.length > value.length && result.at(-1) === undefined) result.pop()
       return result
     }
@@ -150,7 +151,7 @@ export class Converters {
   }
 }
 
-/** Whether a link itself needs a converter, without regard to its parts. */
+/** Whether a pair of types itself needs a converter, ignoring the types nested in it. */
 function changesValues({ old, new: next, change, notes }: Link): boolean {
   return change !== undefined || notes.some(each => each.step !== undefined) || old.isStrict !== next.isStrict
 }

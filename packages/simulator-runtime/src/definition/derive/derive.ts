@@ -1,10 +1,11 @@
 // Derives the code of an upgrade from the types of two contracts:
 //
-// 1. `shapes/` reads the structure of each validator.
-// 2. `link.ts` pairs the old and new shapes, and finds where each change applies.
-// 3. `differences.ts` lists what no change explains.
-// 4. `converters.ts` compiles the links to functions.
-// 5. `methods.ts` makes two direct simulation objects of them, and `stored.ts` a transform by entries and its reverse.
+// 1. `shapes/` reads the structure (the shape) of each validator.
+// 2. `link.ts` pairs the old and new shapes into links, and finds where each change applies.
+// 3. `differences.ts` lists the differences that no change covers.
+// 4. `converters.ts` compiles the links into converter functions.
+// 5. `methods.ts` builds two direct simulation objects from the converters, and `stored.ts` builds an entry-by-entry transform and its
+//    reverse.
 
 import type { Contract } from '../../contract/contract.js'
 import type { Change, StoredTypes } from '../change.js'
@@ -37,27 +38,27 @@ import {
 
 export { differenceLines, UnexplainedDifferences, type Comparison, type Difference } from './differences.js'
 
-/** How the code of an upgrade was derived. The build and the check read it. */
+/** Metadata about how the code of an upgrade was derived. The build and `instar upgrade check` read it. */
 export interface Derivation {
-  /** The methods that both versions have, unless both are written by hand. */
+  /** The methods that both versions have, except those that are written by hand in both directions. */
   readonly methods: readonly MethodPair[]
   readonly toOldCall: CallConverter
-  /** Set if the author converts the state, so that there is no `stored`. */
+  /** Set if the author converts the state with a hand-written transform, instead of the `stored` option. */
   readonly hasOwnTransform?: true
-  /** The names in `stored`. */
+  /** The names listed in the upgrade's `stored` option. */
   readonly stored: readonly string[]
   readonly findStored: FindStored
   /** The old fields that the author drops on purpose. */
   readonly removed: readonly string[]
-  /** The `loses` of each change whose `up` drops data on purpose. */
+  /** The `loses` text of each change whose `up` drops data on purpose. */
   readonly loses: readonly string[]
-  /** What the new contract adds without a change, such as `the method has`. */
+  /** Descriptions of the new contract's additions that need no `change(…)`, such as "the method get". */
   readonly additions: readonly string[]
-  /** The commands of the new contract that a peer may refuse before its switch. */
+  /** The commands of the new contract that a peer may refuse while it still runs the old version. */
   readonly refusable: readonly string[]
 }
 
-/** The simulation objects between two contracts. */
+/** The past and future simulation objects that were derived for two contracts. */
 export interface DerivedSimulations {
   readonly future: SimulationDefinition
   readonly past: SimulationDefinition
@@ -96,7 +97,10 @@ export function deriveUpgrade(
   }
 }
 
-/** Derives the simulation objects of an extension. It never throws, because the build has compared the contracts. */
+/**
+ * Derives the simulation objects for an extension, whose contract only adds to the old one. Never throws, because the build has already
+ * compared the contracts.
+ */
 export function deriveExtension(old: Contract, next: Contract): DerivedSimulations {
   const linker = new Linker()
   const linked = linkMethods({ old: inspectContract(old), new: inspectContract(next) }, linker)
@@ -146,13 +150,13 @@ function listRefusable(
   })
 }
 
-/** The shapes of a contract as JSON, so that two processes can compare their contracts. A number stands for that entry of `shapes`. */
+/** The types of a contract as JSON, so that two processes can compare their contracts. Each number is an index into `shapes`. */
 export interface ContractTypes {
   readonly methods: ContractShape<number>
   readonly shapes: readonly object[]
 }
 
-/** Returns the types of a contract. Never throws. */
+/** Returns the types of a contract in a form that can be sent as JSON. Never throws. */
 export function describeContract(contract: Contract): ContractTypes {
   const methods = inspectContract(contract)
   const shapes = listShapes(...Object.values(methods).flatMap(each => [each.input, each.output]))

@@ -1,4 +1,4 @@
-// Finds the differences that no change explains, and writes a stub of the missing change for each.
+// Finds the differences between two contracts that no `change(…)` covers, and writes a code stub of the missing change for each.
 
 import type { Convert } from '../change.js'
 import type { Direction } from './converters.js'
@@ -17,11 +17,11 @@ import { hasFields, sampleValue, type Fields } from './values.js'
 
 /** A difference between two contracts that needs the author's code. */
 export interface Difference {
-  /** Where it is. `open(0).title` is a field of the first argument, and `get().title` one of the result. */
+  /** The location of the difference. For example, `open(0).title` is a field of the first argument, and `get().title` is a field of the result. */
   readonly path: string
-  /** Completes a sentence that begins with the path. */
+  /** The description of the difference, as text that follows the path, such as "is gone". */
   readonly what: string
-  /** The code that would explain it, with `…` for the parts that only the author knows. */
+  /** A stub of the code that would cover the difference, with `…` for the parts that the author must fill in. */
   readonly stub: string
   /** True if a validator cannot be inspected or only its code differs, so that there may be no difference. */
   readonly isUncertain: boolean
@@ -29,12 +29,15 @@ export interface Difference {
 
 /** How two contracts differ. Additions need no code. */
 export interface Comparison {
-  /** Phrases such as `the method has`. */
+  /** Descriptions of the additions, such as "the method get". */
   readonly additions: string[]
   readonly differences: Difference[]
 }
 
-/** The arguments or the result of a method, or a stored type. Only arguments may become wider, because a peer can refuse them. */
+/**
+ * A top-level type to compare: the arguments or the result of a method, or a stored type. Only arguments may accept more values without a
+ * change, because a peer can refuse those values.
+ */
 export interface Root {
   readonly link: Link
   readonly name: string
@@ -47,14 +50,14 @@ interface Finding {
   readonly owner: Owner
 }
 
-/** The type whose change could explain a finding: the nearest object around it, or else the root. */
+/** The type for which a `change(…)` could cover a difference: the nearest enclosing object, or else the top-level type. */
 interface Owner {
   readonly link: Link
   readonly path: string
   readonly field?: Partial<Pair<string>> | undefined
 }
 
-/** Lists the additions and the unexplained differences below some roots. */
+/** Lists the additions within these top-level types, and the differences that no change covers. */
 export function compareRoots(roots: readonly Root[], changes: readonly TypeChange[]): Comparison {
   const invisible = changes.filter(each => listLinks(new Linker().link(each.old, each.new)).every(fitsAsItIs))
   const additions = new Map<Note, string>()
@@ -74,7 +77,7 @@ export function compareRoots(roots: readonly Root[], changes: readonly TypeChang
   return { additions: [...additions.values()], differences }
 }
 
-/** Thrown if an upgrade lacks changes. Unlike other messages, its message has several lines, which the build prints as they are. */
+/** Thrown if the contracts have differences that no `change(…)` covers. Its message has several lines, which the build prints unchanged. */
 export class UnexplainedDifferences extends TypeError {
   /** The build recognises the class by this field, because each bundle contains its own copy of the class. */
   readonly instar = 'differences'
@@ -84,7 +87,7 @@ export class UnexplainedDifferences extends TypeError {
   }
 }
 
-/** Formats differences for an error message. Those with the same stub stand together. */
+/** Formats differences as the lines of an error message, grouped by their code stub. */
 export function differenceLines(differences: readonly Difference[]): string[] {
   return [...Map.groupBy(differences, each => each.stub)].flatMap(([stub, alike]) => [
     '',
@@ -105,7 +108,11 @@ function additionWords({ kind, field }: Note): string {
   return field === undefined ? 'the argument' : 'the field'
 }
 
-/** @param invisible the changes whose two types have the same shape, such as dollars and cents */
+/**
+ * Collects the differences within one top-level type, each with its path.
+ *
+ * @param sameShapeChanges the changes whose two types have the same shape, such as dollars and cents
+ */
 function collectFindings({ link: root, name, role }: Root, invisible: readonly TypeChange[]): Finding[] {
   const findings: Finding[] = []
   const visited = { open: new Set<Link>(), covered: new Set<Link>() }
@@ -114,7 +121,10 @@ function collectFindings({ link: root, name, role }: Root, invisible: readonly T
     return role === 'result' ? `${name}()${steps}` : `stored.${name}${steps}`
   }
 
-  /** @param isCovered whether an `up` around the link may convert some values. It cannot mend a mismatch without returning the field */
+  /**
+   * @param isCovered whether the `up` function of an enclosing type may convert these values. A mismatch is still reported unless that
+   *   function returns the field
+   */
   function visit(link: Link, steps: string, outer: Owner, isCovered: boolean): void {
     if (isCovered && listOptions(link.old).filter(each => each.kind !== 'literal').length > 1) return
     const isComputed = probeConverters(link)
@@ -133,7 +143,10 @@ function collectFindings({ link: root, name, role }: Root, invisible: readonly T
   return findings
 }
 
-/** A copy of the new type would leave such values unconverted, and no validator would notice. */
+/**
+ * Finds places where a change between two types of the same shape applies in only one version, such as after copying the new type. The
+ * values would stay unconverted, and no validator would notice.
+ */
 function noteHalfChanges(link: Link, invisible: readonly TypeChange[]): Note[] {
   if (link.change !== undefined || link.parts.some(each => each.role === 'option' && each.link.change)) return []
   const base = invisible.find(each => sharesFields(link.old, each.old) && sharesFields(link.new, each.new))
@@ -147,8 +160,8 @@ function noteHalfChanges(link: Link, invisible: readonly TypeChange[]): Note[] {
 }
 
 /**
- * Returns a function that says whether the `up` or `down` of a link computes a field. It calls both with a sample, and sees which fields
- * they return. A converter that throws is trusted, because the sample may be invalid.
+ * Returns a function that tells whether the author's `up` or `down` computes a given field. To find out, it calls both with a sample value
+ * and checks which fields they return. A converter that throws is assumed to compute all fields, because the sample may be invalid.
  */
 function probeConverters(link: Link): (field: Partial<Pair<string>> | undefined) => boolean {
   const { change } = link
@@ -169,7 +182,7 @@ function probeConverters(link: Link): (field: Partial<Pair<string>> | undefined)
     (field?.new !== undefined && isSetByUp(field.new)) || (field?.old !== undefined && isSetByDown(field.old))
 }
 
-/** Writes the change that would explain all findings of one type. */
+/** Writes a code stub of the `change(…)` that would cover all differences of one type. */
 function writeStub(findings: readonly Finding[]): string {
   const { link, path, field } = (findings[0] as Finding).owner
   if (findings.every(each => each.note.kind === 'opaque'))
@@ -187,7 +200,7 @@ function writeStub(findings: readonly Finding[]): string {
   return `${start}{\n  up: ${converter(olds, news)},\n  down: ${converter(news, olds)}\n})`
 }
 
-/** Returns the new field that probably replaces the only unexplained old one. That field can be optional. */
+/** Guesses a rename: returns the new field that probably replaces the only old field that is gone. The new field can be optional. */
 function findRenamed(link: Link, [old = '', ...otherOlds]: string[], required: string[]): string | undefined {
   const [next = '', ...others] = required.length > 0 ? required : link.notes.flatMap(each => each.field?.new ?? [])
   const objects = findObjects(link)

@@ -1,7 +1,8 @@
-// Walks an old and a new shape side by side. A link says which of their parts belong together, which change applies, and what else differs.
+// Walks the old and the new structure (shape) of a type side by side. The result is a link, which records which parts correspond, which
+// change applies, and what else differs.
 //
-// A change applies only where the old side has its `from` and the new side has its `to`. Both are found by identity, so a change never
-// reaches another type of equal shape.
+// A change applies only where the old side has its `from` validator and the new side has its `to` validator. Both are matched by identity,
+// so a change never applies to another type with the same shape.
 
 import type { Change } from '../change.js'
 import { inspectValidator } from './shapes/inspect.js'
@@ -21,35 +22,35 @@ import {
 } from './shapes/shape.js'
 import { listTags } from './values.js'
 
-/** One thing for each of the two versions. */
+/** A pair of values: one for the old version and one for the new version. */
 export interface Pair<T> {
   readonly old: T
   readonly new: T
 }
 
-/** A change with the shapes of its two types. */
+/** An author's `change(…)`, together with the shapes of its old and new type. */
 export interface TypeChange extends Change, Pair<Shape> {
-  /** Names the change in messages. */
+  /** The name of the change in error messages. */
   readonly name: string
 }
 
-/** An old shape and the new shape at the same place. A recursive type has a cycle of links. */
+/** An old type's shape, paired with the new type's shape at the same position. The links of a recursive type form a cycle. */
 export interface Link extends Pair<Shape> {
   readonly change: TypeChange | undefined
   readonly parts: Part[]
   readonly notes: Note[]
 }
 
-/** A link within a link. */
+/** A nested pair of shapes within a link, such as a field or a list item. */
 export interface Part {
   readonly role: 'field' | 'item' | 'keys' | 'rest' | 'option'
-  /** The part's addition to a path, such as `.title`. */
+  /** The segment that this part adds to a path, such as `.title`. */
   readonly step: string
   readonly link: Link
   readonly field?: Pair<string>
 }
 
-/** A difference between the two shapes of a link. */
+/** A difference between the old and the new shape of a type. */
 export interface Note {
   /**
    * - `added`: the new shape has a further optional part.
@@ -58,16 +59,16 @@ export interface Note {
    * - `opaque`: the shapes cannot be compared.
    */
   readonly kind: 'added' | 'wider' | 'narrower' | 'mismatch' | 'opaque'
-  /** Completes a sentence that begins with the path. */
+  /** The description of the difference, as text that follows the path, such as "is gone". */
   readonly what: string
   readonly step?: string
-  /** Set if only a rule in code differs. A patch may change such code. */
+  /** Set if the only difference is a rule written as a function, such as `refine`. A patch may change such code. */
   readonly isInCode?: boolean
   /** The field that only one of the shapes has. */
   readonly field?: Partial<Pair<string>>
 }
 
-/** Links shapes under one list of changes. It links each pair once. */
+/** Pairs old and new shapes into links, given the changes of one upgrade. The link of each pair is cached. */
 export class Linker {
   readonly changes: readonly TypeChange[]
   readonly #links = new Map<Shape, Map<Shape, Link>>()
@@ -92,7 +93,7 @@ export class Linker {
     return link
   }
 
-  /** Of several changes, the one that names the types themselves wins over one that names their base types. */
+  /** Finds the change for two shapes. If several match, a change for exactly these types wins over a change for their base types. */
   #findChange(old: Shape, next: Shape): TypeChange | undefined {
     const distance = (each: TypeChange): number => distanceFrom(each.old, old) + distanceFrom(each.new, next)
     return this.changes.filter(each => distance(each) < Infinity).sort((a, b) => distance(a) - distance(b))[0]
@@ -154,7 +155,7 @@ export class Linker {
     link.notes.push(...compareConstraints(old, next))
   }
 
-  /** Pairs the options: first those of a change, and then the most similar ones. Their order does not matter. */
+  /** Pairs the options of two unions: first those that a change names, and then the most similar ones. Their order does not matter. */
   #compareUnions(link: Link): void {
     const { old, new: next, notes } = link
     const unpaired = { old: listOptions(old), new: listOptions(next) }
@@ -189,7 +190,10 @@ export class Linker {
   }
 }
 
-/** Returns the two objects of a link that is converted field by field. A change of a record converts the whole value. */
+/**
+ * Returns the old and the new object shape if a link is converted field by field. Returns undefined otherwise, such as for a change of a
+ * record, which converts the whole value.
+ */
 export function findObjects(link: Pair<Shape> & { readonly change: unknown }): Pair<ShapeOf<'object'>> | undefined {
   const [old, next] = link.change === undefined ? [link.old, link.new] : [unwrap(link.old), unwrap(link.new)]
   if (old.kind !== 'object' || next.kind !== 'object') return undefined
@@ -197,13 +201,13 @@ export function findObjects(link: Pair<Shape> & { readonly change: unknown }): P
   return isWhole ? undefined : { old, new: next }
 }
 
-/** Returns the new name of a field or a method, or `undefined` if another one takes its name. */
+/** Returns the name that a field or a method has in the new version, or `undefined` if another one is renamed to its name. */
 export function findNewName(renamed: Readonly<Record<string, string>>, name: string): string | undefined {
   if (Object.hasOwn(renamed, name)) return renamed[name]
   return Object.values(renamed).includes(name) ? undefined : name
 }
 
-/** Lists these links and all links within them, each once. */
+/** Lists these links and all links nested in them, without duplicates. */
 export function listLinks(...roots: Link[]): Link[] {
   const found = new Set(roots)
   for (const { parts } of found) for (const { link } of parts) found.add(link)
@@ -220,7 +224,7 @@ export function isSameType(a: Shape, b: Shape): boolean {
   return a === b || distanceFrom(a, b) === 0
 }
 
-/** Finds a type among the options of a shape. arktype flattens nested unions, so there a type's own options stand for it. */
+/** Finds a type among the options of a union. arktype flattens nested unions, so a union type also counts as found if all its options are present. */
 export function findInUnion(shape: Shape, type: Shape): Shape | undefined {
   const options = listOptions(shape)
   const isFlattened = type.kind === 'union' && type.options.every(each => hasOption(options, each))
@@ -240,7 +244,7 @@ function noteNewPart(shape: Shape): Note {
   return isOptional(shape) ? { kind: 'added', what: 'is new' } : { kind: 'mismatch', what: 'is new and required' }
 }
 
-/** Returns 0 if two options cannot belong together. */
+/** Scores how likely an old and a new option of a union correspond to each other. Returns 0 if they cannot. */
 function scoreSimilarity(old: Shape, next: Shape): number {
   if (isSameType(old, next)) return 4
   if (old.kind !== next.kind || ('name' in old && shapeWords(old) !== shapeWords(next))) return 0
@@ -255,7 +259,7 @@ function scoreSimilarity(old: Shape, next: Shape): number {
   return 1 + shared.length / (1 + Object.keys({ ...old.fields, ...next.fields }).length)
 }
 
-/** Whether `outer` certainly accepts all values of `inner`, which is a literal unless `outer` accepts anything. */
+/** Whether `outer` certainly accepts all values of `inner`. This is decided only if `inner` is a literal or `outer` accepts anything. */
 function includesAll(outer: Shape, inner: Shape): boolean {
   if (outer.kind === 'any') return true
   if (inner.kind !== 'literal') return false

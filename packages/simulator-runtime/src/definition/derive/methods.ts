@@ -18,7 +18,7 @@ type Validator = StandardSchemaV1['~standard']
 type Inputs = ReadonlyMap<string, Validator>
 type Arguments = readonly unknown[]
 
-/** What the author says about methods. */
+/** The author's options for the methods of a derived upgrade: renames, and methods written by hand. */
 export interface MethodOptions extends Partial<Record<Role, MethodsByHand<Contract, Contract>>> {
   /** The new name of each renamed method, by its old name. */
   readonly renamed?: Readonly<Record<string, string>>
@@ -74,7 +74,10 @@ const roles = {
   future: { served: 'new', delegate: 'old', inward: 'down', outward: 'up' }
 } as const
 
-/** Returns the simulation object of one role. It refuses each method that has neither a partner nor code by hand. */
+/**
+ * Builds the past or the future simulation object. It refuses each method that has no counterpart in the other contract and is not written
+ * by hand.
+ */
 export function deriveSimulation(
   role: Role,
   methods: readonly MethodPair[],
@@ -101,7 +104,7 @@ export function deriveSimulation(
   return { model: 'direct', implementation: Derived, disallow, inputs: inputs[served] }
 }
 
-/** Returns the validator of the arguments of each method, without its transforms. */
+/** Returns the argument validator of each method, changed so that it does not apply transforms. */
 export function listInputs(contract: Contract): Inputs {
   const shapes = inspectContract(contract)
   return new Map(
@@ -130,7 +133,7 @@ function deriveMethod(role: Role, pair: MethodPair, inputs: Pair<Inputs>) {
 /** Converts a call of the new contract to the old one. It returns `undefined` or throws if the old contract cannot express the call. */
 export type CallConverter = (method: string, args: unknown) => Promise<{ method: string; args: Arguments } | undefined>
 
-/** Returns the converter for the timers and queued calls that a rollback finds. */
+/** Returns the function with which a rollback converts pending timers and queued calls to the old contract. */
 export function createCallConverter(methods: readonly MethodPair[], inputs: Pair<Inputs>): CallConverter {
   return async (method, args) => {
     const pair = methods.find(each => each.new === method && !each.byHand.future)
@@ -140,12 +143,16 @@ export function createCallConverter(methods: readonly MethodPair[], inputs: Pair
   }
 }
 
-/** Returns a function that converts valid arguments for the delegate. It throws `Disallowed` if the delegate would miss a part (R8). */
+/**
+ * Returns a function that converts valid arguments for the delegate. That function throws `Disallowed` if the conversion would lose part of
+ * the arguments (R8).
+ */
 function createArgumentConverter(role: Role, pair: MethodPair, inputs: Pair<Inputs>) {
   const { served, delegate, inward, outward } = roles[role]
   const [own, other] = [served, delegate].map(side => inputs[side].get(pair[side])) as [Validator, Validator]
 
-  // A new caller must not get values that `down` has invented. An old caller does get those of `up`, as the old entries have.
+  // For a caller of the new version, also refuse values that `down` has added. For a caller of the old version, values that `up` adds are
+  // fine, because old stored entries get them too.
   const findDifference = (args: Arguments, returned: Arguments): string | undefined =>
     findLostItem(args, returned) ?? (role === 'future' ? findLostItem(returned, args) : undefined)
 

@@ -1,4 +1,4 @@
-// Validates what the author gives to a derived upgrade. The compiler finds most of these mistakes, but the build does not run it.
+// Validates the author's options for a derived upgrade. The TypeScript compiler finds most of these mistakes, but the build does not run it.
 
 import type { Contract } from '../../contract/contract.js'
 import type { Change, StoredTypes } from '../change.js'
@@ -8,7 +8,7 @@ import { inspectValidator, type ContractShape } from './shapes/inspect.js'
 import { listShapes, type Shape } from './shapes/shape.js'
 import { findFlaw } from './values.js'
 
-/** @throws TypeError if an option has the wrong form, or names an unknown method */
+/** Validates the options of a derived upgrade. @throws TypeError if an option has the wrong form, or names an unknown method */
 export function assertOptions(
   contracts: Pair<Contract>,
   options: MethodOptions & { readonly changes: unknown; readonly stored?: StoredTypes }
@@ -36,7 +36,7 @@ export function assertOptions(
   assertNames('`future`', Object.keys(future), next, 'method of the new contract')
 }
 
-/** @throws TypeError if a change is incomplete, ambiguous or without effect */
+/** Validates each `change(…)` of a derived upgrade. @throws TypeError if a change is incomplete, ambiguous or without effect */
 export function assertChanges(changes: readonly TypeChange[], old: ContractShape, stored: StoredTypes = {}): void {
   const used = listShapes(
     ...Object.values(old).flatMap(each => [each.input, each.output]),

@@ -1,4 +1,4 @@
-// Derives the transform by entries and its reverse from the stored types.
+// Derives the entry-by-entry transform and its reverse from the types in an upgrade's `stored` option.
 
 import type { StandardSchemaV1 } from '@standard-schema/spec'
 import type { StoredTypes } from '../change.js'
@@ -13,12 +13,15 @@ import { inspectValidator } from './shapes/inspect.js'
 import { listShapes, mapNested, sharesFields, type Shape } from './shapes/shape.js'
 import { findFlaw, findLoss, hasFields, type Fields } from './values.js'
 
-/** The converters of the entries below one name of `stored`. */
+/** The converters for the entries that match one name in the `stored` option. */
 interface StoredType extends Conversion {
   readonly name: string
-  /** Returns the path of a part of an old value that `up` and `down` have changed, unless the author declares that loss. */
+  /**
+   * Compares an old value with its round trip through `up` and `down`. Returns the path of the first part that differs, unless the author
+   * has declared that loss.
+   */
   findLoss(original: unknown, restored: unknown): string | undefined
-  /** Validates a value with the old or the new type, and returns the first complaint. */
+  /** Validates a value with the old or the new type, and returns the first validation error. */
   findFlaw(side: 'old' | 'new', value: unknown): Promise<string | undefined>
 }
 
@@ -26,10 +29,10 @@ interface StoredType extends Conversion {
 export type FindStored = (entry: Pick<MappedEntry, 'sublevel' | 'key'>) => StoredType | undefined
 
 /**
- * Links each stored type to its new type.
+ * Pairs each stored type with its new type.
  *
- * @param known the links within the contracts, which show what has become of a type
- * @throws TypeError if the author must name the new type
+ * @param known the type pairs already found in the contracts, from which the new type is inferred
+ * @throws TypeError if the new type cannot be inferred, so that the author must name it
  */
 export function linkStored(stored: StoredTypes, linker: Linker, known: readonly Link[]): Root[] {
   return Object.entries(stored).map(([name, types]) => {
@@ -43,14 +46,14 @@ export function linkStored(stored: StoredTypes, linker: Linker, known: readonly 
   })
 }
 
-/** Replaces each type within a stored one by its successor. */
+/** Infers the new shape of a stored type, by replacing each type nested in it with its counterpart in the new version. */
 function inferNewShape(root: Shape, linker: Linker, known: readonly Link[], refuse: (cause: string) => never): Shape {
   const { changes } = linker
   const inferred = new Map<Shape, Shape>()
 
   function listSuccessors(shape: Shape): Shape[] {
     const changed = changes.filter(each => isOfType(shape, each.old)).map(each => each.new)
-    // Contracts share a type such as `z.string()` between unrelated places, so only an object shows its successor there.
+    // Infer a counterpart from the contracts only for objects, because contracts reuse a type such as `z.string()` in unrelated places.
     if (changed.length === 0 && shape.kind !== 'object') return []
     const linked = known.filter(each => each.old === shape).map(each => each.change?.new ?? each.new)
     return [...new Set([...changed, ...linked])]
@@ -85,7 +88,7 @@ function resembles(shape: Shape, link: Link): boolean {
   return Object.keys(shape.fields).some(isGone) || sharesFields(shape, objects.old) || sharesFields(shape, objects.new)
 }
 
-/** Compiles the stored types. */
+/** Compiles the converters of the stored types, and returns a function that looks up the type of an entry. */
 export function createStoredFinder(roots: readonly Root[], linker: Linker): FindStored {
   const converters = new Converters(linker, 'stored')
   const types = roots
@@ -103,7 +106,11 @@ export function createStoredFinder(roots: readonly Root[], linker: Linker): Find
   }
 }
 
-/** @param outer the links that can apply to the value. A union has several */
+/**
+ * Returns the path of the first part of `original` that `restored` lacks, unless a change declares that loss.
+ *
+ * @param outer the links that can apply to the value. A union has several
+ */
 function findUndeclaredLoss(outer: readonly Link[], original: unknown, restored: unknown): string | undefined {
   const links = [...outer]
   for (const { parts } of links)
@@ -128,7 +135,8 @@ function findUndeclaredLoss(outer: readonly Link[], original: unknown, restored:
 }
 
 /**
- * Finds a misspelt name in a real state: it matches no entry, while an entry with a similar name has its type.
+ * Checks a real state for misspelt names in the `stored` option. A name counts as misspelt if it matches no entry, while an entry with a
+ * similar name has its type.
  *
  * @throws TypeError, so that the rehearsal stops the upgrade
  */
@@ -162,7 +170,10 @@ export async function assertNamesMatch(
       )
 }
 
-/** Returns the transform. It throws if an entry cannot be converted and converted back, so that the rehearsal stops the upgrade. */
+/**
+ * Returns the entry-by-entry transform for the stored types. The transform throws if an entry does not survive a round trip through `up`
+ * and `down`, so that the rehearsal stops the upgrade.
+ */
 export function deriveTransform(findStored: FindStored): EntriesTransform {
   return {
     startsEmpty: true,
@@ -205,7 +216,7 @@ export function deriveReverse(findStored: FindStored): ReverseEntries {
   }
 }
 
-/** Says what the reverse transform can lose, for the plan. */
+/** Describes the data that the reverse transform can lose, for display in the release plan. */
 export function describeLosses(roots: readonly Root[]): string {
   const [lost, dropped] = [new Set<string>(), new Set<string>()]
   for (const { name, link: root } of roots)
@@ -239,10 +250,10 @@ async function findOldFlaw(type: StoredType, entry: MappedEntry): Promise<string
   return value === undefined ? 'it is not JSON' : type.findFlaw('old', value)
 }
 
-/** Writes an entry under the same bytes of its key, with its own value or with another one. */
+/** Writes an entry under its original key bytes. The value is `json` if given, and otherwise the entry's own. */
 function putEntry(state: MappingWrites, entry: MappedEntry, json?: string): Promise<void> {
   const { key, value } = entry.decode<Uint8Array>({ keyEncoding: 'view', valueEncoding: 'view' })
-  // A key such as `!a b!c` looks like one in a sublevel, but `sublevel` would refuse that name.
+  // Build the key's prefix by hand. A key such as `!a b!c` looks as if it were in a sublevel, but `sublevel` would refuse that name.
   const prefix = Array.from(entry.sublevel.map(name => `!${name}!`).join(''), each => each.charCodeAt(0))
   const valueEncoding = json === undefined ? 'view' : 'utf8'
   return state.put(Uint8Array.from([...prefix, ...key]), json ?? value, { keyEncoding: 'view', valueEncoding })

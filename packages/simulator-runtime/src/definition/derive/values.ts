@@ -1,4 +1,4 @@
-// Functions that look at values through their shapes.
+// Functions that validate, compare and create values, based on the shapes of their validators.
 
 import type { StandardSchemaV1 } from '@standard-schema/spec'
 import { isNullish, listOptions, listShapes, literalName, unwrap, type Shape } from './shapes/shape.js'
@@ -6,15 +6,15 @@ import { isNullish, listOptions, listShapes, literalName, unwrap, type Shape } f
 /** A plain object. */
 export type Fields = Record<string, unknown>
 
-/** A promise only if a validator or a method is asynchronous, because each promise delays a call. */
+/** A value, or a promise of it. A promise is used only if a validator or a method is asynchronous, because each promise delays a call. */
 export type MaybePromise<T> = T | Promise<T>
 
-/** Applies a function to a value, at once if the value is no promise. */
+/** Applies a function to a value or to the result of a promise. For a plain value, it runs synchronously. */
 export function andThen<A, B>(value: MaybePromise<A>, next: (value: A) => MaybePromise<B>): MaybePromise<B> {
   return value instanceof Promise ? value.then(next) : next(value)
 }
 
-/** Whether a value is an object with fields, and no list, date or bytes. */
+/** Whether a value is an object other than an array, a date or a byte array. */
 export function hasFields(value: unknown): value is Fields {
   if (typeof value !== 'object' || value === null) return false
   return !Array.isArray(value) && !ArrayBuffer.isView(value) && !(value instanceof Date)
@@ -45,13 +45,13 @@ export function findLostItem(given: readonly unknown[], other: readonly unknown[
   return undefined
 }
 
-/** Describes the first complaint of a validator. */
+/** Formats the first issue that a validator has reported, with its path. */
 export function issueWords([issue]: readonly StandardSchemaV1.Issue[]): string {
   const path = Array.from(issue?.path ?? [], part => String(typeof part === 'object' ? part.key : part)).join('.')
   return `${path === '' ? '' : `${path}: `}${issue?.message ?? 'invalid'}`
 }
 
-/** Validates a value, and returns the first complaint. A shape without a validator of its own uses those of its parts. */
+/** Validates a value against a shape, and returns the first validation error. A shape without its own validator uses the validators of its parts. */
 export function findFlaw(shape: Shape, value: unknown): MaybePromise<string | undefined> {
   if (shape.source !== undefined)
     return andThen(shape.source.validator['~standard'].validate(value), ({ issues }) => issues && issueWords(issues))
@@ -97,7 +97,10 @@ function hasKind(shape: Shape, value: unknown): boolean {
   }
 }
 
-/** Returns a function that finds the option of a union to which a value belongs. It validates only if kinds and tags do not decide. */
+/**
+ * Returns a function that finds the option of a union to which a value belongs. It runs the validators only if the value's kind and
+ * discriminator fields leave several options.
+ */
 export function createOptionFinder(shape: Shape): (value: unknown) => Shape | undefined {
   const options = listOptions(shape).map(option => ({ option, tags: listTags(option) }))
   return value => {
@@ -112,14 +115,14 @@ export function createOptionFinder(shape: Shape): (value: unknown) => Shape | un
 function isValidNow(shape: Shape, value: unknown): boolean {
   const flaw = findFlaw(shape, value)
   if (!(flaw instanceof Promise)) return flaw === undefined
-  // The error below reports the problem.
+  // Prevent an unhandled rejection. The error thrown below reports the problem.
   flaw.catch(() => undefined)
   throw new TypeError(
     'only an asynchronous validator separates the options of a union: give each option a literal field'
   )
 }
 
-/** Lists the fields of an object that have one fixed value. They separate the options of a discriminated union. */
+/** Lists the fields of an object that have one fixed value. They distinguish the options of a discriminated union. */
 export function listTags(shape: Shape): Array<[key: string, tag: Shape & { readonly name: string }]> {
   if (shape.kind !== 'object') return []
   return Object.entries(shape.fields).flatMap(([key, field]) => {
@@ -159,7 +162,7 @@ export function withoutTransforms(validator: StandardSchemaV1, shape: Shape): St
   return Object.create(standard, { validate: { value: validate } }) as typeof standard
 }
 
-/** Returns a value with all fields of a shape. It ignores the constraints. */
+/** Creates a sample value with all fields of a shape. The value may violate the shape's constraints. */
 export function sampleValue(shape: Shape, outer: readonly Shape[] = []): unknown {
   if (outer.includes(shape)) return undefined
   const sample = (nested: Shape): unknown => sampleValue(nested, [...outer, shape])

@@ -7,7 +7,7 @@ const board = createClient(contract, { onConnectionChange: showConnection })
 
 function renderItem({ id, task: { text, active, done }, editor }: Row<Task>): HTMLElement {
   const toggleDone = (event: Event) => {
-    // The box changes only when the peer has saved the edit.
+    // Prevent the browser from toggling the checkbox. It changes only when the peer has saved the edit.
     event.preventDefault()
     return attempt(board.update(id, { text, active: false, done: !done }))
   }

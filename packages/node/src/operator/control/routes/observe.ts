@@ -55,7 +55,7 @@ export const observeRoutes: readonly ControlRoute[] = [
         .describe('How many members to list. This peer is listed in any case.')
     }),
     answer: 'RollOut',
-    // An older command sends no limit, and counts the members in the list.
+    // Before 0.5.0, the `instar` command sends no limit and counts the listed members itself, so it needs the complete list.
     handle: (control, { query, release }) =>
       control.rollOut(query.version, canRun('>=0.5.0', release) ? query.limit : Infinity)
   }),

@@ -39,7 +39,7 @@ interface Structure {
 
 type Inspect = (nested: ArkNode) => Shape
 
-/** Reads the validators of arktype. It makes one node of all types that have the same structure and description. */
+/** Reads the structure of arktype validators. arktype uses a single node for all types with the same structure and description. */
 export const arktype: Library<ArkNode> = {
   // A type from another scope is a copy of the node, so only the hash identifies it.
   identities: node => [node.kind === 'alias' ? node : node.hash],
@@ -93,7 +93,7 @@ function describeList({ sequence }: Structure, constraints: Constraints, inspect
   const items = sequence.tuple
     .filter(each => each !== rest)
     .map(({ kind, node }) => (kind === 'prefix' ? inspect(node) : optional(inspect(node))))
-  // The bounds of a tuple only repeat its items.
+  // Drop the length bounds of a tuple, because its items already imply them.
   const { min: _min, max: _max, ...others } = constraints
   return {
     kind: 'list',

@@ -18,12 +18,12 @@ interface MethodShape<S> {
   readonly output: S
 }
 
-/** A function that makes a new validator for each level of a recursive type would never end. */
+/** The maximum nesting depth of validators. Without it, inspecting a recursive type that creates a new validator for each level would never end. */
 const depthMax = 100
 
 const shapes = new WeakMap<object, Shape>()
 
-/** Returns the shape of a validator. The same validator always has the same shape object. Never throws. */
+/** Returns the structure (shape) of a validator. The same validator always has the same shape object. Never throws. */
 export function inspectValidator(validator: StandardSchemaV1): Shape {
   const begun: StandardSchemaV1[] = []
   try {
@@ -37,7 +37,7 @@ export function inspectValidator(validator: StandardSchemaV1): Shape {
   }
 }
 
-/** Returns the shapes of all methods. Never throws. */
+/** Returns the shapes of the arguments and results of all methods of a contract. Never throws. */
 export function inspectContract({ methods }: Contract): ContractShape {
   return mapValues(methods, method => ({
     kind: method.kind,
@@ -74,7 +74,7 @@ function chooseLibrary(validator: StandardSchemaV1): object {
   return { identities: node => [node], describe: () => ({ kind: 'opaque', reason }) } satisfies Library<unknown>
 }
 
-/** A route has one argument, with its path parameters, its query and its body. */
+/** Returns the shape of a method's arguments. An HTTP route has one argument, with its path parameters, its query and its body. */
 function inspectArguments({ input, http }: Method): Shape {
   const { parts } = input['~standard'] as { readonly parts?: RouteParts }
   if (parts === undefined || http === undefined) return inspectValidator(input)

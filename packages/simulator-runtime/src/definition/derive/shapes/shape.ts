@@ -1,13 +1,15 @@
-// A shape is the structure of a validator, in the same terms for every library. It describes the values that the validator accepts.
+// A shape is the structure of a validator, in a form that is the same for every validation library. It describes the values that the
+// validator accepts.
 //
-// Standard Schema only validates, and a JSON Schema does not say which named type stands where. So each library has its own reader.
+// Standard Schema does not expose this structure, and a JSON Schema does not say which validator object is used where. So each library has
+// its own reader.
 
 import type { StandardSchemaV1 } from '@standard-schema/spec'
 
-/** A recursive type has a cycle of shapes. */
+/** The structure and constraints of a validator, independent of its library. The shapes of a recursive type form a cycle. */
 export type Shape = Structure & Constraints & { readonly source?: Source }
 
-/** The shape of one kind. */
+/** A shape of the given kind, such as `object` or `list`. */
 export type ShapeOf<Kind extends Shape['kind']> = Extract<Shape, { readonly kind: Kind }>
 
 type Structure =
@@ -27,40 +29,44 @@ type Structure =
 
 type Fields = Readonly<Record<string, Shape>>
 
-/** What a validator demands or does besides its structure. */
+/** The conditions and transformations of a validator, apart from its structure. */
 export interface Constraints {
   /** The inclusive bounds of a number, a date or a length. */
   readonly min?: number
   readonly max?: number
-  /** All other conditions. Equal conditions have equal texts. */
+  /** All other conditions, as text. Equal conditions have equal texts. */
   readonly rules?: readonly string[]
   /** Set if an object refuses undeclared fields. */
   readonly isStrict?: boolean
-  /** Set if the validator's output must not be validated again, because code has computed it. */
+  /** Set if the validator transforms its input with code. Its output must then not be validated again. */
   readonly transforms?: boolean
 }
 
 /** The validator from which a shape was read. */
 interface Source {
   readonly validator: StandardSchemaV1
-  /** Identifies the validator, and then each validator from which it was made by adding a description or a condition. */
+  /** The identity of the validator, followed by those of the validators from which it was derived by adding a description or a condition. */
   readonly identities: readonly unknown[]
 }
 
-/** Reads the validators of one library. */
+/** Reads the structure of the validators of one library, such as zod. */
 export interface Library<Node> {
   identities(node: Node): readonly unknown[]
-  /** @param inspect returns the shape of a nested validator. In a recursive type, that shape is not complete yet */
+  /**
+   * Returns the shape of one validator.
+   *
+   * @param inspect returns the shape of a nested validator. In a recursive type, that shape is not complete yet
+   */
   describe(node: Node, inspect: (nested: Node) => Shape): Shape
 }
 
-/** The rule for a function such as `refine`. Two such functions cannot be compared. */
+/** The rule text for a condition written as a function, such as zod's `refine`. Two such functions cannot be compared. */
 export const conditionInCode = 'a condition in code'
 
-/** The rule for a function such as `trim`, which gives the same value if it runs twice. */
+/** The rule text for an idempotent transformation, such as `trim`. */
 export const normalization = 'a normalization such as trim'
 
-/** Returns the shape of one value. */
+/** Returns the shape that accepts exactly one value. */
 export function literal(value: unknown): Shape {
   return { kind: 'literal', name: literalName(value) }
 }
@@ -76,7 +82,7 @@ export function union(...options: Shape[]): Shape {
   return { kind: 'union', options }
 }
 
-/** Returns the shape that also accepts `undefined`. */
+/** Returns a shape that accepts the values of the given shape, and `undefined`. */
 export function optional(shape: Shape): Shape {
   return union(shape, literal(undefined))
 }
@@ -90,14 +96,14 @@ export function intersection(parts: readonly Shape[]): Shape {
     : { kind: 'opaque', reason: 'it is an intersection of other types than objects with different fields' }
 }
 
-/** Returns an inclusive bound. For an exclusive one, that is the next floating-point number. */
+/** Returns a minimum or maximum as an inclusive constraint. An exclusive bound becomes the adjacent floating-point number. */
 export function bound(side: 'min' | 'max', limit: unknown, isExclusive = false): Constraints {
   const value = Number(limit)
   const gap = isExclusive ? Math.max(Math.abs(value) * Number.EPSILON, Number.MIN_VALUE) : 0
   return { [side]: side === 'min' ? value + gap : value - gap }
 }
 
-/** Returns the constraints of a validator that has all the given ones. */
+/** Combines several sets of constraints into one that demands all of them. */
 export function mergeConstraints(all: readonly Constraints[]): Constraints {
   const min = Math.max(...all.map(each => each.min ?? -Infinity))
   const max = Math.min(...all.map(each => each.max ?? Infinity))
@@ -127,7 +133,7 @@ export function mapNested({ source: _source, ...shape }: Shape, map: (nested: Sh
   }
 }
 
-/** Lists these shapes and all shapes within them, each once. */
+/** Lists these shapes and all shapes nested in them, without duplicates. */
 export function listShapes(...roots: Shape[]): Shape[] {
   const found = new Set(roots)
   for (const shape of found)
@@ -138,19 +144,19 @@ export function listShapes(...roots: Shape[]): Shape[] {
   return [...found]
 }
 
-/** Lists a shape, and for a union also its options and theirs, in the order in which a validator tries them. */
+/** Lists a shape and, for a union, its options recursively, in the order in which a validator tries them. */
 export function expandUnion(shape: Shape, outer: readonly Shape[] = []): Shape[] {
   if (outer.includes(shape)) return []
   if (shape.kind !== 'union') return [shape]
   return [shape, ...shape.options.flatMap(each => expandUnion(each, [...outer, shape]))]
 }
 
-/** Lists the options of a shape that are not unions themselves. */
+/** Lists the options of a union, with nested unions flattened. For any other shape, returns that shape alone. */
 export function listOptions(shape: Shape): Shape[] {
   return expandUnion(shape).filter(each => each.kind !== 'union')
 }
 
-/** Returns the shape inside any wrappers. */
+/** Returns the shape inside any wrappers, which are unions with a single option, such as a lazy type. */
 export function unwrap(shape: Shape): Shape {
   const [only = shape, ...others] = listOptions(shape)
   return others.length === 0 ? only : shape

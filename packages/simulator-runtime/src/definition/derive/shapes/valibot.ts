@@ -33,7 +33,7 @@ const normalizations = new Set(['trim', 'trim_start', 'trim_end', 'to_lower_case
 /** Transformations that only change the TypeScript type. */
 const annotations = new Set(['brand', 'flavor', 'readonly'])
 
-/** Reads the validators of valibot. */
+/** Reads the structure of valibot validators. */
 export const valibot: Library<ValibotNode> = {
   identities: node => [node, ...(node.pipe === undefined ? [] : valibot.identities(node.pipe[0]))],
   describe(node, inspect) {

@@ -27,7 +27,7 @@ interface ZodNode {
 
 type NestedName = 'innerType' | 'element' | 'keyType' | 'valueType' | 'left' | 'right' | 'in' | 'out'
 
-/** Each `type` has only some of these fields. */
+/** The definition of a zod validator. Each `type` has only some of these fields. */
 interface Definition extends Check, Readonly<Record<NestedName, ZodNode>> {
   readonly type: string
   readonly checks?: ReadonlyArray<{ readonly _zod: { readonly def: Check } }>
@@ -49,13 +49,13 @@ interface Check {
   readonly length?: number
 }
 
-/** Reads the validators of zod and zod/mini. */
+/** Reads the structure of zod and zod/mini validators. */
 export const zod: Library<ZodNode> = {
   identities: node => [node, ...(node._zod.parent === undefined ? [] : zod.identities(node._zod.parent))],
   describe(node, inspect) {
     const { def } = node._zod
     const structure = describeStructure(node, inspect)
-    // A format such as `z.email()` is a type and a check at once.
+    // A format such as `z.email()` is both a type and a check.
     const checks = [def, ...(def.checks ?? []).map(each => each._zod.def)]
     return { ...structure, ...mergeConstraints([structure, ...checks.map(describeCheck)]) }
   }
@@ -118,7 +118,7 @@ function describeStructure({ _zod: node }: ZodNode, inspect: (nested: ZodNode) =
     case 'lazy':
       return union(inspect(node.innerType))
     case 'pipe':
-      // `z.preprocess` accepts any input, so its output says more.
+      // For `z.preprocess`, use the output type, because its input accepts anything.
       return { ...union(inspect(def.in._zod.def.type === 'transform' ? def.out : def.in)), transforms: true }
     default:
       return node.bag.Class === undefined
